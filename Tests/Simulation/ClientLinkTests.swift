@@ -178,7 +178,8 @@ import Workload
   @Test func `an operator moves a client, but not while its cluster has tasks on it`() throws {
     let (story, client, other) = try twoClusters()
     let move = "/v1/agent/servers?address=\(other.plan.rpcAddress)"
-    #expect(try story.request(client, "PUT", move).status == 200)
+    let refusal = try story.request(client, "PUT", move)
+    #expect(refusal.status == 500 && refusal.text.contains("it is a server of another cluster"))
     story.run(.minutes(1))
     #expect(client.taskCount == 1 && other.server?.state.nodeCount == 0)
     #expect(try story.request(story.servers[0], "DELETE", "/v1/job/web").status == 200)

@@ -87,14 +87,22 @@ public indirect enum AgentEvent: Sendable {
 
 /// The origin of an address lookup.
 public enum NameQuery: Hashable, Sendable {
-  /// The server's `start_join` and `retry_join`.
-  case joinEntries
+  /// The entry at this position of the server's `start_join` or `retry_join`.
+  case joinEntry(Int)
   /// `nomad server join` with these arguments.
   case join(LocalCallID, [String])
   /// One of the client's servers.
   case clientServer(String)
   /// `nomad node config -update-servers` with these arguments.
   case setServers(LocalCallID, [String])
+
+  /// Whether addresses are of use before the whole lookup has ended.
+  public var takesPartialAnswers: Bool {
+    switch self {
+    case .joinEntry, .clientServer: true
+    case .join, .setServers: false
+    }
+  }
 }
 
 /// The origin of a host statistics request.

@@ -49,7 +49,7 @@ extension AgentMachine {
     switch event {
     case .persistBootstrap(let record): events.append(.persistBootstrap(record))
     case .gossipSnapshotLine(let line): gossipLines.append(line)
-    case .resolveJoinEntries: events.append(.resolve(.joinEntries))
+    case .resolveJoinEntry(let entry): events.append(.resolve(.joinEntry(entry)))
     case .joinCommandFinished(let id, let joined, let failures):
       answer(id, .join(JoinAnswer(joined: joined, errors: failures)))
     case .keyringCommandFinished(let id, let result):
@@ -108,17 +108,15 @@ extension AgentMachine {
 
   // MARK: Name resolution
 
-  /// The answer to `.resolve`; `names` groups the addresses that share a name, and `failures` describes the failed
-  /// lookups.
-  public mutating func resolved(
-    _ query: NameQuery, _ addresses: [SocketAddress], names: [[SocketAddress]] = [], failures: [String] = [],
-    at now: Moment
-  ) {
+  /// The answer to `.resolve`. Partial answers may come first, if the query takes them.
+  public mutating func resolved(_ query: NameQuery, _ lookup: AddressLookup, at now: Moment) {
     self.now = now
+    let addresses = lookup.addresses
+    let failures = lookup.failures
     switch query {
-    case .joinEntries:
+    case .joinEntry(let entry):
       server?.withRegion(at: now, effects: &effects) { region, effects in
-        region.joinAddressesResolved(addresses, names: names, failures: failures, effects: &effects)
+        region.joinEntryResolved(entry, lookup, effects: &effects)
       }
     case .join(let call, _):
       if addresses.isEmpty { return answer(call, .join(JoinAnswer(joined: 0, errors: failures))) }
@@ -129,14 +127,18 @@ extension AgentMachine {
         region.join(call, addresses, effects: &effects)
       }
     case .clientServer(let name):
-      for failure in failures {
+      var known = serverNames[name, default: ServerName()]
+      for failure in failures where !known.answer.failures.contains(failure) {
         effects.log.log(.warn, "client", "cannot resolve a server name", ["name": name, "error": failure])
       }
-      client?.handleResolved(name, addresses, at: now.instant, effects: &effects)
+      known.answer.update(with: lookup)
+      known.isPending = lookup.isPartial
+      serverNames[name] = known
+      client?.handleResolved(name, known.answer.addresses, at: now.instant, effects: &effects)
     case .setServers(let call, _):
       if let failure = failures.first { return answer(call, .failure(APIFailure(failure, status: 400))) }
+      serverUpdates.append(call)
       client?.setServers(addresses, at: now.instant, effects: &effects)
-      answer(call, .done)
     }
   }
 }

@@ -166,7 +166,7 @@ extension AgentConfiguration {
           + "job_max_priority", "server.job_default_priority")
     }
     try server.alerts.check(settings)
-    serverJoin = try JoinSettings(server: settings, serfPort: bind.serf.port)
+    serverJoin = try JoinSettings(server: &settings, serfPort: bind.serf.port, bootstrapsAlone: expect == 1)
     for case .endpoint(let endpoint) in serverJoin.retry where isOwnHTTPOrRPC(endpoint, host: host) {
       // A new server waits for a host that answers in another protocol, because a cluster may run there.
       serverJoin.retry.removeAll { $0 == .endpoint(endpoint) }
@@ -174,7 +174,7 @@ extension AgentConfiguration {
     }
     for warning in serverJoin.warnings { settings.warn(warning, code: .setting) }
     settings.warnAboutPorts(of: serverJoin.endpoints.filter { $0.port != bind.serf.port }, wanted: .gossip)
-    server.region.join.hasEntries = !serverJoin.retry.isEmpty || !serverJoin.start.isEmpty
+    server.region.join.entryCount = serverJoin.entries.count
     server.region.join.firstRoundIsFatal = !serverJoin.start.isEmpty
     server.region.join.retryInterval = serverJoin.retryInterval
     server.region.join.retryMax = serverJoin.retryMax

@@ -4,7 +4,7 @@ import Region
 
 /// How an agent discovers the servers of its cluster.
 public struct JoinSettings: Hashable, Sendable {
-  /// Joined once before the agent counts as started. It is fatal if none answers.
+  /// Like `retry`, but a new server that is not among them exits if none answers at once.
   public var start: [JoinEntry] = []
   /// Joined in the background until one answers.
   public var retry: [JoinEntry] = []
@@ -38,19 +38,23 @@ extension Settings {
 }
 
 extension JoinSettings {
+  /// The entries of both lists, of which only one may be set.
+  public var entries: [JoinEntry] { start + retry }
+
   /// The entries that ask a cloud.
-  public var cloudQueries: [CloudQuery] { (start + retry).compactMap(\.cloudQuery) }
+  public var cloudQueries: [CloudQuery] { entries.compactMap(\.cloudQuery) }
 
   var warnings: [String] { cloudQueries.compactMap(\.warning) }
 
   var endpoints: [HostAndPort] {
-    (start + retry).compactMap { if case .endpoint(let endpoint) = $0 { endpoint } else { nil } }
+    entries.compactMap { if case .endpoint(let endpoint) = $0 { endpoint } else { nil } }
   }
 
   /// The limit on a join list, because every join attempt connects to each entry.
   static let entriesMax = 1000
 
-  init(server settings: Settings, serfPort: UInt16) throws(ConfigurationError) {
+  /// A server that `bootstrapsAlone` needs every entry, because it founds a cluster if it overlooks one.
+  init(server settings: inout Settings, serfPort: UInt16, bootstrapsAlone: Bool) throws(ConfigurationError) {
     let block = "server.server_join"
     for key in ["retry_join", "start_join", "retry_max", "retry_interval"] {
       guard let place = settings.place("server.\(key)"),
@@ -64,10 +68,11 @@ extension JoinSettings {
           + "and remove this \(key)", at: place)
     }
     let retry = settings.list("\(block).retry_join")
+    let start = settings.list("\(block).start_join") + settings.list("server.start_join")
+    let chosen = retry.isEmpty ? settings.list("server.retry_join") : retry
     try self.init(
-      settings, start: settings.list("\(block).start_join") + settings.list("server.start_join"),
-      retry: retry.isEmpty ? settings.list("server.retry_join") : retry,
-      paths: [block, "server"], defaultPort: serfPort)
+      &settings, start: start, retry: chosen, paths: [block, "server"], defaultPort: serfPort,
+      needsAll: bootstrapsAlone)
     if let start = settings.list("\(block).start_join").first, !retry.isEmpty {
       throw ConfigurationError(
         "retry_join and start_join cannot both be defined; keep retry_join, which also waits for servers that "
@@ -81,18 +86,19 @@ extension JoinSettings {
     if let start = settings.list("\(block).start_join").first {
       settings.ignore("\(block).start_join", at: start.place, "it is only for servers; use retry_join")
     }
+    let retry = settings.list("\(block).retry_join")
     try self.init(
-      settings, start: [], retry: settings.list("\(block).retry_join"), paths: [block],
-      defaultPort: AgentConfiguration.defaultRPCPort)
+      &settings, start: [], retry: retry, paths: [block], defaultPort: AgentConfiguration.defaultRPCPort,
+      needsAll: false)
   }
 
   private init(
-    _ settings: Settings, start: [ConfiguredValue.Element], retry: [ConfiguredValue.Element], paths: [String],
-    defaultPort: UInt16
+    _ settings: inout Settings, start: [ConfiguredValue.Element], retry: [ConfiguredValue.Element], paths: [String],
+    defaultPort: UInt16, needsAll: Bool
   ) throws(ConfigurationError) {
-    self.start = try Self.entries(start, "start_join", defaultPort)
-    self.retry = try Self.entries(retry, "retry_join", defaultPort)
-    retryMax = paths.lazy.compactMap { settings.integer("\($0).retry_max") }.first ?? retryMax
+    self.start = try Self.parse(start, "start_join", defaultPort, needsAll: needsAll, &settings)
+    self.retry = try Self.parse(retry, "retry_join", defaultPort, needsAll: needsAll, &settings)
+    retryMax = paths.compactMap { settings.integer("\($0).retry_max") }.first ?? retryMax
     for path in paths {
       guard let interval = settings.duration("\(path).retry_interval") else { continue }
       guard interval > .zero else {
@@ -104,8 +110,10 @@ extension JoinSettings {
     }
   }
 
-  private static func entries(
-    _ elements: [ConfiguredValue.Element], _ key: String, _ defaultPort: UInt16
+  /// An unusable entry gets a warning. It is an error only with `needsAll`, or if no other is left.
+  private static func parse(
+    _ elements: [ConfiguredValue.Element], _ key: String, _ defaultPort: UInt16, needsAll: Bool,
+    _ settings: inout Settings
   ) throws(ConfigurationError) -> [JoinEntry] {
     if elements.count > entriesMax, let last = elements.last {
       throw ConfigurationError(
@@ -113,15 +121,18 @@ extension JoinSettings {
         at: last.place)
     }
     var entries: [JoinEntry] = []
+    var unusable: [(reason: String, place: ConfigurationLocation)] = []
     for element in elements {
-      do {
-        entries.append(try JoinEntry(element.text, defaultPort: defaultPort))
-      } catch {
-        // The location already names the option, so the key would only repeat it.
-        if case .option = element.place { throw ConfigurationError(error.description, at: element.place) }
-        throw ConfigurationError("\(key): \(error)", at: element.place)
+      do { entries.append(try JoinEntry(element.text, defaultPort: defaultPort)) } catch {
+        unusable.append((error.description, element.place))
       }
     }
+    if let (reason, place) = unusable.first, needsAll || entries.isEmpty {
+      // The location already names the option, so the key would only repeat it.
+      if case .option = place { throw ConfigurationError(reason, at: place) }
+      throw ConfigurationError("\(key): \(reason)", at: place)
+    }
+    for (reason, place) in unusable { settings.ignore("an entry of \(key)", at: place, reason) }
     return entries
   }
 }

@@ -18,6 +18,8 @@ public enum ClientEvent: Hashable, Sendable {
   case persistedStateChanged
   /// No server has answered within `joinTimeMax`: exit with this message.
   case joinTimedOut(String)
+  /// The servers of `setServers` have been tried. `failure` is set if none of them serves this client.
+  case serversTried(failure: String?)
   /// The drain or the stopping of tasks has ended. `failure` is set if tasks may be left.
   case drained(failure: String?)
   /// Resolve these names and answer each with `handleResolved`.

@@ -180,7 +180,7 @@ public struct ClientMachine: Sendable {
     forwards.cancel(id, &core, &effects)
   }
 
-  /// Replaces the server list with an operator's until a server sends its own. The next round starts immediately.
+  /// Replaces the server list with an operator's until a server sends its own. `.serversTried` follows.
   public mutating func setServers(_ list: [SocketAddress], at now: Instant, effects: inout Effects) {
     core.advance(to: now)
     heartbeats.setServers(list, &core, &effects)

@@ -2,6 +2,7 @@ import Agent
 import Base
 import Configuration
 import Reactor
+import Region
 
 /// Resolves addresses for the agent. Names are never cached, since DNS answers change.
 extension AgentShell {
@@ -16,7 +17,7 @@ extension AgentShell {
       }
     }
     switch query {
-    case .joinEntries: entries = configuration.serverJoin.start + configuration.serverJoin.retry
+    case .joinEntry(let position): entries = Array(configuration.serverJoin.entries.dropFirst(position).prefix(1))
     case .join(_, let texts): read(texts, defaultPort: configuration.bind.serf.port)
     case .setServers(_, let texts): read(texts, defaultPort: AgentConfiguration.defaultRPCPort)
     case .clientServer(let name):
@@ -25,8 +26,12 @@ extension AgentShell {
       if entries.isEmpty { read([name], defaultPort: AgentConfiguration.defaultRPCPort) }
     }
     let resolution = JoinResolution(loop: loop, entries: entries, clouds: clouds)
+    if query.takesPartialAnswers {
+      resolution.progress = { [unowned self] lookup in agent.resolved(query, lookup, at: loop.moment) }
+    }
     resolution.run { [unowned self] addresses, failures in
-      agent.resolved(query, addresses, names: resolution.names, failures: errors + failures, at: loop.moment)
+      let lookup = AddressLookup(addresses, names: resolution.names, failures: errors + failures)
+      agent.resolved(query, lookup, at: loop.moment)
     }
   }
 }

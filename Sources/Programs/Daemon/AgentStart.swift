@@ -348,10 +348,6 @@ struct AgentStart {
     result.region.gossipBindPort = resolved.bindSerf.port
     result.region.stopwatch = .real
     result.region.reducedSize = (try? ServerSecrets(configuration))?.reducedSize
-    // Rejoin the members in the gossip snapshot. A server without any Raft state also tries the failed ones.
-    result.region.join.remembered += RegionConfiguration.rememberedMembers(
-      in: result.region.federated(restored.region.gossipSnapshot),
-      keepingFailed: restored.region.raft == RaftRestoredState())
     result.hostReport = configuration.hostReport
     result.timeZones = .ofHost
     return result

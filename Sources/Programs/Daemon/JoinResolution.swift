@@ -4,6 +4,7 @@ import Configuration
 import Durable
 import Glibc
 import Reactor
+import Region
 
 /// Turns join entries into addresses: names by the system's resolver (every address), programs by their output, files
 /// by their content, clouds by their APIs.
@@ -17,6 +18,8 @@ final class JoinResolution {
   private var failures: [String] = []
   private var pending: Int
   private var completion: (([SocketAddress], [String]) -> Void)?
+  /// Gets what a file, a program or SRV records have yielded so far, while names of theirs are being looked up.
+  var progress: ((AddressLookup) -> Void)?
 
   init(loop: Loop, entries: [JoinEntry], clouds: CloudLookups = CloudLookups()) {
     self.clouds = clouds
@@ -96,14 +99,18 @@ final class JoinResolution {
   }
 
   private func resolveTargets(_ targets: [ServiceLookup.Target], _ position: Int) {
-    guard !targets.isEmpty else { return finishEntry(position, [], failure: "the SRV answer is empty") }
+    guard !targets.isEmpty else {
+      return finishEntry(position, [], failure: "\(entries[position].text): the SRV answer is empty")
+    }
     var found: [SocketAddress] = []
     var waiting = targets.count
     for target in targets {
       loop.resolve(target.host) { [self] result in
         if case .success(let hosts) = result { found += recordName(hosts, target.port) }
         waiting -= 1
-        if waiting == 0 { finishEntry(position, found, failure: found.isEmpty ? "no SRV target has an address" : nil) }
+        guard waiting == 0 else { return reportProgress(found) }
+        finishEntry(
+          position, found, failure: found.isEmpty ? "\(entries[position].text): no target has an address" : nil)
       }
     }
   }
@@ -125,6 +132,7 @@ final class JoinResolution {
     var waiting = names.count
     let noAddresses = "\(source): no addresses found"
     guard waiting > 0 else { return finishEntry(position, found, failure: found.isEmpty ? noAddresses : nil) }
+    reportProgress(found)
     for name in names {
       loop.resolve(name.host) { [self] result in
         switch result {
@@ -132,9 +140,14 @@ final class JoinResolution {
         case .failure(let error): failures.append("\(source): \(entries[position].redacting(name.host)): \(error)")
         }
         waiting -= 1
-        if waiting == 0 { finishEntry(position, found, failure: found.isEmpty ? noAddresses : nil) }
+        guard waiting == 0 else { return reportProgress(found) }
+        finishEntry(position, found, failure: found.isEmpty ? noAddresses : nil)
       }
     }
+  }
+
+  private func reportProgress(_ found: [SocketAddress]) {
+    if !found.isEmpty { progress?(AddressLookup(found, names: names, isPartial: true)) }
   }
 
   /// The maximum number of addresses and names taken from one program or file.

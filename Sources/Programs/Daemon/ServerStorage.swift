@@ -24,6 +24,7 @@ package final class ServerStorage {
   let commitMarkFile: CommitMarkFile
   /// The gossip snapshot is rewritten when this much has been appended.
   static let gossipCompactionBytes = 128 << 10
+  /// The size of the gossip snapshot, less what its last compaction has left.
   private var gossipBytes = 0
   private var unwrittenGossip: [UInt8] = []
   private var replacesGossip = false
@@ -254,7 +255,7 @@ package final class ServerStorage {
     gossipBytes += bytes.count
     guard gossipBytes > Self.gossipCompactionBytes else { return }
     unwrittenGossip = Array(all().map { $0 + "\n" }.joined().utf8)
-    gossipBytes = unwrittenGossip.count
+    gossipBytes = 0
     replacesGossip = true
   }
 

@@ -35,7 +35,7 @@ public struct MembershipConfiguration: Sendable {
   public var reapInterval: Interval = .seconds(15)
   /// Time between attempts to reach a failed member.
   public var reconnectInterval: Interval = .seconds(30)
-  /// How long a failed member is remembered.
+  /// How long a failed member is remembered. After a restart, that time begins again.
   public var reconnectTimeout: Interval = .hours(72)
   /// How long a member that left is remembered.
   public var tombstoneTimeout: Interval = .hours(24)
@@ -60,12 +60,10 @@ public struct MembershipConfiguration: Sendable {
   public var snapshotClockInterval: Interval = .milliseconds(500)
   /// Concurrent dials of all joins together.
   public var concurrentDialsMax = 32
-  /// Delays between rounds of rejoining the members of the snapshot; the last one repeats.
+  /// Delays between rounds of rejoining the members of the snapshot. `reconnectInterval` follows the last one.
   public var rejoinDelays: [Interval] = [
     .milliseconds(200), .milliseconds(500), .seconds(1), .seconds(2), .seconds(4), .seconds(8), .seconds(15),
   ]
-  /// After this many rounds, rejoining the members of the snapshot is given up.
-  public var rejoinRoundsMax = 20
   /// Members of the snapshot to dial in one round.
   public var rejoinMembersMax = 16
 

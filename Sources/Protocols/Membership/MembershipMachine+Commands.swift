@@ -50,6 +50,7 @@ extension MembershipMachine {
   ) -> ForceLeaveOutcome {
     let bytes = Array(name.utf8)
     guard bytes != serf.localName else { return .ourselves }
+    rejoin.members.removeAll { $0.name == name }
     guard let id = serf.members.find(bytes.bytes) else { return .unknown }
     let previous = serf.members[id].member.status
     let hasLivePeer = gossip.hasLivePeer
@@ -114,41 +115,5 @@ extension MembershipMachine {
         serf.events.append(.leaveFinished)
       }
     }
-  }
-
-  // MARK: Rejoining after a restart
-
-  /// Dials all members of the snapshot that are not back yet, repeatedly and with growing delays, until each was
-  /// reached or has joined by itself. Peers that restart at the same moment would otherwise never find each other.
-  mutating func advanceRejoin(at now: Instant, effects: inout Effects) {
-    guard let due = rejoin.due, now >= due else { return }
-    // A server that was replaced by another at the same address never comes back under its old name.
-    let liveAddresses = Set(members.filter { $0.status == .alive }.map(\.address))
-    rejoin.members.removeAll { entry in
-      if liveAddresses.contains(entry.address) { return true }
-      let name = Array(entry.name.utf8)
-      return serf.members.find(name.bytes).map { serf.members[$0].member.status == .alive } ?? false
-    }
-    guard !rejoin.members.isEmpty, rejoin.round < configuration.rejoinRoundsMax else {
-      rejoin.due = nil
-      if !rejoin.members.isEmpty {
-        effects.log.log(.warn, SerfLayer.logModule, "serf: Failed to re-join any previously known node")
-      }
-      rejoin.members = []
-      return
-    }
-    rejoin.members.shuffle(using: &effects.random)
-    for entry in rejoin.members.prefix(configuration.rejoinMembersMax) where !isOwn(entry.address) {
-      if rejoin.round == 0 {
-        effects.log.log(
-          .info, SerfLayer.logModule,
-          "serf: Attempting re-join to previously known node: \(entry.name): \(entry.address)")
-      }
-      serf.requestExchange(with: entry.address, .rejoin(entry.address))
-    }
-    let delays = configuration.rejoinDelays
-    let pause = delays.isEmpty ? Interval.seconds(15) : delays[min(rejoin.round, delays.count - 1)]
-    rejoin.round += 1
-    rejoin.due = now + pause
   }
 }

@@ -52,7 +52,6 @@ extension MembershipMachine {
     rejoin.members.removeAll { $0.name.hasSuffix(".\(region)") }
     for id in foreign {
       let name = serf.members[id].name
-      serf.emitSnapshot(Snapshot.goneLine(serf.members[id].member))
       withGossip { gossip, _ in gossip.evictNode(name.bytes) }
       serf.erase(id, effects: &effects)
     }

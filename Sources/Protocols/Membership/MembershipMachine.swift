@@ -19,7 +19,9 @@ public struct MembershipMachine {
   /// The member, event and query clocks when they were last written to Serf's snapshot file.
   var recordedClocks: (UInt64, UInt64, UInt64)
   var departure = Departure.none
-  var rejoin: Rejoin
+  var rejoin = Rejoin()
+  /// Whether the previous run ended with a graceful leave, after which the server does not return by itself.
+  public let hadLeft: Bool
   /// Key changes whose responses wait for `keyringStored`.
   var answersAwaitingStorage: [QueryReplyTarget] = []
 
@@ -30,13 +32,6 @@ public struct MembershipMachine {
     case leavingGossip(until: Instant)
     case propagating(until: Instant)
     case finished
-  }
-
-  /// Progress of rejoining the members of the snapshot.
-  struct Rejoin {
-    var members: [(name: String, address: SocketAddress)] = []
-    var round = 0
-    var due: Instant?
   }
 
   static let leaveIntentToken = BroadcastQueue.Token(number: 1)
@@ -59,14 +54,9 @@ public struct MembershipMachine {
     nextReconnect = now + configuration.reconnectInterval
     nextClockWriteAt = now
     recordedClocks = (serf.clock.time, serf.eventClock.time, serf.queryClock.time)
-    rejoin = Rejoin()
-    let ownName = gossip.configuration.name.bytes.text()
-    rejoin.members = restored.members.filter { member in
-      member.name != ownName && !restored.detachments.regions.contains { member.name.hasSuffix(".\($0)") }
-    }
+    hadLeft = restored.hasLeft
     gossip.boot(at: now, above: &serf, effects: &effects)
-    if !rejoin.members.isEmpty { rejoin.due = now }
-    advanceRejoin(at: now, effects: &effects)
+    restore(restored, at: now, effects: &effects)
     runDeferredWork(at: now, effects: &effects)
   }
 
@@ -271,18 +261,6 @@ public struct MembershipMachine {
     if clocks.1 != recordedClocks.1 { serf.emitSnapshot("event-clock: \(clocks.1 - 1)") }
     if clocks.2 != recordedClocks.2 { serf.emitSnapshot("query-clock: \(clocks.2 - 1)") }
     recordedClocks = clocks
-  }
-
-  /// The lines of a compacted snapshot.
-  public var snapshotContent: [String] {
-    var lines: [String] = []
-    for member in members where member.status == .alive && member.name != local.name {
-      lines.append(Snapshot.aliveLine(member))
-    }
-    lines.append("clock: \(serf.clock.time - 1)")
-    lines.append("event-clock: \(serf.eventClock.time - 1)")
-    lines.append("query-clock: \(serf.queryClock.time - 1)")
-    return (lines + serf.detachments.lines).filter(Snapshot.isSingleLine)
   }
 
   /// Lets extensions in other files change `gossip`, whose setter is private.

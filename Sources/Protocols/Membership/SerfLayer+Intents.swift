@@ -92,7 +92,7 @@ extension SerfLayer {
       .info, Self.logModule,
       "serf: EventMemberLeave\(isForced ? " (forced)" : ""): \(member.name) \(member.address.host)")
     events.append(.left(member))
-    if members[id].name != localName { emitSnapshot(Snapshot.goneLine(member)) }
+    recordInSnapshot(id)
   }
 
   /// Removes a member permanently; one that is still leaving gets time to finish first.
@@ -108,6 +108,7 @@ extension SerfLayer {
     guard members[id].name != localName else { return }
     let member = members[id].member
     members.remove(id)
+    if member.status != .left { emitSnapshot(Snapshot.goneLine(member.name)) }
     effects.log.log(.info, Self.logModule, "serf: EventMemberReap: \(member.name)")
     events.append(.reaped(member))
   }

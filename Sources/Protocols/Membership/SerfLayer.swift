@@ -204,12 +204,14 @@ extension SerfLayer: GossipLayer {
     let member = members[id].member
     effects.log.log(.info, Self.logModule, "serf: EventMemberJoin: \(member.name) \(member.address.host)")
     events.append(.joined(member))
-    if node.name != localName { emitSnapshot(Snapshot.aliveLine(member)) }
+    recordInSnapshot(id)
   }
 
   mutating func handleUpdated(_ node: NodeRecord, at now: Instant, effects: inout Effects) {
     guard let id = members.find(node.name.bytes) else { return }
+    let hasMoved = members[id].member.address != node.address
     updateMember(id, from: node)
+    if hasMoved { recordInSnapshot(id) }
     effects.log.log(.info, Self.logModule, "serf: EventMemberUpdate: \(members[id].member.name)")
     events.append(.updated(members[id].member))
   }
@@ -227,7 +229,7 @@ extension SerfLayer: GossipLayer {
       let member = members[id].member
       effects.log.log(.info, Self.logModule, "serf: EventMemberFailed: \(member.name) \(member.address.host)")
       events.append(.failed(member))
-      emitSnapshot(Snapshot.goneLine(member))
+      recordInSnapshot(id)
     case .none, .left, .failed:
       effects.log.log(
         .warn, Self.logModule,

@@ -150,6 +150,12 @@ extension RaftConfiguration {
       } else {
         next.servers.append(server)
       }
+    case .swapAddresses(let id, let otherID):
+      guard let one = servers.firstIndex(where: { $0.id == id }),
+        let other = servers.firstIndex(where: { $0.id == otherID })
+      else { throw .unknownServer }
+      next.servers[one].address = servers[other].address
+      next.servers[other].address = servers[one].address
     case .demote(let id):
       guard let position = servers.firstIndex(where: { $0.id == id }) else { throw .unknownServer }
       next.servers[position].suffrage = .nonvoter

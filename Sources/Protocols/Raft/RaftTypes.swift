@@ -258,6 +258,8 @@ public enum RaftConfigurationChange: Hashable, Sendable {
   case addVoter(RaftServer)
   /// Adds a non-voter; for a voter, only changes its address.
   case addNonvoter(RaftServer)
+  /// Gives each of two servers the other's address. All keep their votes, so one entry may change both.
+  case swapAddresses(id: String, with: String)
   case demote(id: String)
   case remove(id: String)
 }

@@ -68,6 +68,23 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   /// One of several changes that are applied together does not reach the catalog's feed.
   case catalogChangeLost
 
+  // Bugs in finding the other servers.
+
+  /// `retry_max` and `start_join` end a server that has a cluster, or that is in its own list.
+  case joinLimitEndsMembers
+  /// The leader removes a voter whose address another voter has taken, however few are left.
+  case movedVoterEvictsAnother
+  /// A server that has moved does not look for the others at its former address.
+  case formerAddressNotDialled
+  /// An address that has once led to this server is never dialled again.
+  case ownAddressIsFinal
+  /// A restart forgets the members that were out of reach.
+  case restartForgetsFailed
+  /// No join entry is dialled before the slowest has been looked up.
+  case slowEntryHoldsUpAll
+  /// A client without tasks does not follow its configuration to a rebuilt cluster.
+  case idleClientStays
+
   // Bugs in running jobs, one of each kind.
 
   /// A write is accepted although it is nested too deeply for a snapshot.
@@ -90,6 +107,11 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   /// A node obeys an order to remove data, although a later order to keep it has arrived first.
   case lateRemovalObeyed
 
+  /// The bugs found by the simulation of accidents with addresses.
+  package static let ofAccidents: [PlantedBug] = [
+    .joinLimitEndsMembers, .movedVoterEvictsAnother, .formerAddressNotDialled, .ownAddressIsFinal,
+    .restartForgetsFailed, .slowEntryHoldsUpAll, .idleClientStays,
+  ]
   /// The bugs found by the simulation of moves, restores and pushes.
   package static let ofData: [PlantedBug] = [.commitBeforeAdopt, .lateRemovalObeyed]
   /// The bugs found by the simulation of failing tasks.
@@ -101,5 +123,5 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
     .snapshotClaimsMore, .barrierRefused, .replacedServerFlaps, .heartbeatTimersGrow, .clustersMix,
     .addressesCountAsMachines, .detourForgotten, .catalogChangeLost,
   ]
-  package static let ofConsensus = allCases.filter { !(ofAgents + ofTasks + ofData).contains($0) }
+  package static let ofConsensus = allCases.filter { !(ofAgents + ofAccidents + ofTasks + ofData).contains($0) }
 }

@@ -5,7 +5,7 @@ import Wire
 ///
 /// A server is identified by its ID, not by its address. A server is not removed as departed while a live member has
 /// its ID, and if two live servers claim one address, neither is changed until one of them is gone. So the plan
-/// converges: no step undoes an earlier one.
+/// converges: no step undoes an earlier one. No step is taken after which the voters that answer are too few.
 struct ConfigurationPlan {
   struct Step: Hashable {
     var change: RaftConfigurationChange
@@ -30,22 +30,36 @@ struct ConfigurationPlan {
   var configurationIndex = LogIndex.none
   /// Steps to skip, because the servers involved contradicted gossip when they were asked.
   var refused: Set<Step> = []
+  /// The IDs of the servers that have not answered the leader lately.
+  var silent: Set<String> = []
   /// A bug that only tests inject: addresses count as identities, so one step undoes another.
   var trustsAddresses = false
+  /// A bug that only tests inject: the voter whose address another has taken is removed, whatever that costs.
+  var evictsVoters = false
 
   /// What to change next, if anything.
   var next: Step? {
     let duplicates = duplicateIDs
     for member in members where member.status == .alive && !duplicates.contains(member.id) {
-      if let step = admission(of: member), !refused.contains(step) { return step }
+      if let step = admission(of: member), isPossible(step) { return step }
     }
     for member in members.filter({ $0.status == .left }) + departed {
-      if let step = removal(of: member), !refused.contains(step) { return step }
+      if let step = removal(of: member), isPossible(step) { return step }
     }
     for member in inOtherCluster {
-      if let step = otherClusterRemoval(of: member), !refused.contains(step) { return step }
+      if let step = otherClusterRemoval(of: member), isPossible(step) { return step }
     }
     return nil
+  }
+
+  private func isPossible(_ step: Step) -> Bool {
+    guard !refused.contains(step) else { return false }
+    var voters = configuration.servers.filter(\.isVoter).map(\.id)
+    switch step.change {
+    case .addVoter, .addNonvoter, .swapAddresses: return true
+    case .remove(let id), .demote(let id): voters.removeAll { $0 == id }
+    }
+    return evictsVoters || voters.count { !silent.contains($0) } > voters.count / 2
   }
 
   /// The IDs that several live members claim. Such a server is neither added to the configuration nor changed there.
@@ -61,25 +75,46 @@ struct ConfigurationPlan {
     return duplicates
   }
 
+  /// The step that brings a live member nearer to its place in the configuration.
   private func admission(of member: ServerEntry) -> Step? {
     let id = member.raftID
     let address = "\(member.address)"
     let known = configuration.server(id: id)
-    if known?.address == address { return nil }
-    if let holder = configuration.server(address: address) {
-      guard mayTakeAddress(of: holder, member) else { return nil }
-      return Step(
-        change: .remove(id: holder.id), reason: "removed server with duplicate address: \(address)",
-        claims: [IdentityClaim(id: id, address: address, expectation: .isThere)])
+    guard let holder = configuration.server(address: address) else {
+      return known.map { move(of: member, from: $0) } ?? addition(of: member)
     }
-    if let known {
-      // The same server with a new address: changed in place, so that it keeps its vote.
-      let moved = RaftServer(id: id, address: address, suffrage: known.suffrage)
-      return Step(
-        change: known.isVoter ? .addVoter(moved) : .addNonvoter(moved),
-        reason: "server \(member.gossipName) moved to \(address)",
-        claims: id == own ? [] : claims(of: member, movedFrom: known.address))
+    guard holder.id != id, mayTakeAddress(of: holder, member) else { return nil }
+    if let known, keepsPlace(holder) {
+      var step = move(of: member, from: known)
+      step.change = .swapAddresses(id: id, with: holder.id)
+      return step
     }
+    return Step(
+      change: .remove(id: holder.id), reason: "removed server with duplicate address: \(address)",
+      claims: [IdentityClaim(id: id, address: address, expectation: .isThere)])
+  }
+
+  /// The same server with a new address is changed in place, so that it keeps its vote.
+  private func move(of member: ServerEntry, from known: RaftServer) -> Step {
+    let moved = RaftServer(id: known.id, address: "\(member.address)", suffrage: known.suffrage)
+    return Step(
+      change: known.isVoter ? .addVoter(moved) : .addNonvoter(moved),
+      reason: "server \(member.gossipName) moved to \(moved.address)",
+      claims: known.id == own ? [] : claims(of: member, movedFrom: known.address))
+  }
+
+  /// Whether a server whose address a moved one has taken stays, under the address that has become free. It runs
+  /// elsewhere, or may return elsewhere, and then its vote is needed.
+  private func keepsPlace(_ holder: RaftServer) -> Bool {
+    // Under Raft protocol 2 the address is the ID.
+    if holder.id == holder.address || evictsVoters { return false }
+    // Of two voters, a lost one is represented by whoever answers at its address (`RaftMachine.isFromReplacement`).
+    return !holder.isVoter || configuration.voterCount > 2 || owner(of: holder.id) != nil
+  }
+
+  private func addition(of member: ServerEntry) -> Step? {
+    let id = member.raftID
+    let address = "\(member.address)"
     guard configuration.hasRoomForNonvoter else { return nil }
     // Two servers that each bootstrap alone may have created separate clusters, whose logs must not mix. A Nomad server
     // cannot say which cluster it belongs to, so it is not added if both it and another member have the tag
@@ -108,8 +143,8 @@ struct ConfigurationPlan {
     ]
   }
 
-  /// Whether `holder`, which has the address in the Raft configuration, may be removed in favor of `member`, which has
-  /// it in gossip.
+  /// Whether `holder`, which has the address in the Raft configuration, must give it up for `member`, which has it in
+  /// gossip.
   private func mayTakeAddress(of holder: RaftServer, _ member: ServerEntry) -> Bool {
     guard holder.id != own else { return false }
     guard !trustsAddresses, let owner = owner(of: holder.id) else { return true }

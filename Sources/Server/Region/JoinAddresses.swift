@@ -11,24 +11,31 @@ struct JoinAddresses: Sendable {
   static let firstDialTimeout = Interval.seconds(3)
   /// The most addresses that are kept from one round of name resolution.
   static let countMax = 256
+  /// An address that is no member's own may be a load balancer, which leads to another server each time. Its servers
+  /// count as seen after this many answers.
+  static let indirectAnswersMin = 8
 
   enum Contact: Hashable {
-    /// The first dial has not ended.
+    /// The first dial has not ended, or the address is indirect and has yet to answer often enough.
     case awaited(since: Instant)
-    /// A server has answered at least once. Final.
+    /// The server there has answered, and is a member since. Final.
     case reached
+    /// It has led only to this server so far.
+    case ourselves
     case refusing(since: Instant, until: Instant)
     case wrongPort
     /// The address did not respond, or its server rejected the join.
     case failed
   }
 
+  /// The addresses that this server advertises and listens at. They alone are never dialled.
   private(set) var own: Set<SocketAddress>
-  /// The resolved join entries and remembered members, without our own addresses.
+  /// The resolved join entries and remembered members, without `own`.
   private(set) var all: [SocketAddress] = []
   /// For each DNS name with several addresses, those addresses.
   private var names: [[SocketAddress]] = []
   private var contacts: [SocketAddress: Contact] = [:]
+  private var answerCounts: [SocketAddress: Int] = [:]
 
   init(own: [SocketAddress]) { self.own = Set(own) }
 
@@ -37,28 +44,52 @@ struct JoinAddresses: Sendable {
     all = Array(addresses.filter { seen.insert($0).inserted }.prefix(Self.countMax))
     self.names = names.filter { $0.count > 1 }
     contacts = Dictionary(uniqueKeysWithValues: all.map { ($0, contacts[$0] ?? .awaited(since: now)) })
+    answerCounts = answerCounts.filter { contacts[$0.key] != nil }
   }
 
-  mutating func recordOutcome(_ outcome: JoinOutcome, at now: Instant) {
-    if outcome.result == .ownAddress {
-      own.insert(outcome.address)
-      all.removeAll { $0 == outcome.address }
-    }
-    guard let before = contacts[outcome.address], before != .reached else { return }
+  /// `isDirect` says that an alive member advertises the address.
+  mutating func recordOutcome(_ outcome: JoinOutcome, isDirect: Bool, at now: Instant) {
+    let address = outcome.address
+    guard let before = contacts[address], before != .reached else { return }
     var since = now
     if case .refusing(let first, _) = before { since = first }
-    contacts[outcome.address] =
+    if outcome.isSuccess || outcome.result == .ownAddress { answerCounts[address, default: 0] += 1 }
+    let isRead = isDirect || answerCounts[address, default: 0] >= Self.indirectAnswersMin
+    contacts[address] =
       switch outcome.result {
-      case .joined, .ownAddress: .reached
+      case .joined: isRead ? .reached : .awaited(since: now)
+      case .ownAddress: isRead ? .ourselves : .awaited(since: now)
       case .failed(.refused): .refusing(since: since, until: now)
       case .wrongPort: .wrongPort
       case .refused, .failed: .failed
       }
   }
 
+  /// Only a planted bug believes this for ever.
+  mutating func recordAsOwn(_ address: SocketAddress) {
+    own.insert(address)
+    all.removeAll { $0 == address }
+    contacts[address] = nil
+  }
+
+  /// Whether we have read the view of the other servers at this address.
+  func isRead(_ address: SocketAddress) -> Bool { contacts[address] == .reached }
+
+  func hasAnswered(_ address: SocketAddress) -> Bool { isRead(address) || contacts[address] == .ourselves }
+
+  /// Whether the address has just answered, and may lead to further servers.
+  func needsFurtherAnswers(_ address: SocketAddress) -> Bool {
+    guard case .awaited? = contacts[address] else { return false }
+    return answerCounts[address] != nil
+  }
+
+  /// Whether the first dial of each address has ended.
+  var haveAllBeenTried: Bool { !contacts.values.contains { if case .awaited = $0 { true } else { false } } }
+
   /// Whether the address refers to this server, possibly with the wrong port.
   func isOurs(_ address: SocketAddress) -> Bool {
-    own.contains(address) || (contacts[address] == .wrongPort && own.contains { $0.host == address.host })
+    own.contains(address) || contacts[address] == .ourselves
+      || (contacts[address] == .wrongPort && own.contains { $0.host == address.host })
   }
 
   /// Whether the first answer of this address may still be on its way.
@@ -74,7 +105,7 @@ struct JoinAddresses: Sendable {
     func isUnreached(_ address: SocketAddress) -> Bool {
       if known.contains(address) || own.contains(address) { return false }
       switch contacts[address] {
-      case .reached, nil: return false
+      case .reached, .ourselves, nil: return false
       case .refusing(let since, let until): return until - since < Self.refusalGracePeriod
       case .wrongPort: return !hosts.contains(address.host)
       case .awaited, .failed: return true

@@ -114,22 +114,32 @@ extension RegionMachine {
         .warn, "nomad", "no further server is added until a non-voter is promoted or removed",
         ["limit": "\(ConfigurationPlan.nonvotersMax)"], at: now.instant)
     }
-    guard let step = nextConfigurationStep, isVerified(step) else { return }
+    var plan = configurationPlan
+    guard let step = plan.next else {
+      // What only silent voters or a refusal hold back may soon be possible.
+      plan.silent = []
+      plan.refused = []
+      if plan.next != nil { leaderState?.reconcileAt = now.instant + MembershipVerification.timeout / 4 }
+      return
+    }
+    guard isVerified(step) else { return }
     defer { activity.memberChanges.record(stopwatch.stop(start)) }
     do throws(RaftError) {
       _ = try raft.changeConfiguration(step.change, at: now.instant, effects: &effects)
       effects.log.log(.info, "nomad", step.reason)
     } catch {
+      leaderState?.reconcileAt = now.instant + RegionLeaderState.retryInterval
       switch error {
-      case .configurationChangeInProgress: leaderState?.reconcileAt = now.instant + RegionLeaderState.retryInterval
-      case .notLeader, .leadershipTransferInProgress, .notPristine, .invalidConfiguration, .unknownServer, .tooLarge,
-        .busy, .noTransferTarget, .storageFailed, .damaged:
+      case .configurationChangeInProgress, .notLeader, .leadershipTransferInProgress: break
+      case .notPristine, .invalidConfiguration, .unknownServer, .tooLarge, .busy, .noTransferTarget, .storageFailed,
+        .damaged:
         effects.log.log(.error, "nomad", "failed to reconcile member", ["error": error.text])
+        leaderState?.refuse(step, for: MembershipVerification.refusalTTL, at: now.instant)
       }
     }
   }
 
-  private var nextConfigurationStep: ConfigurationPlan.Step? {
+  private var configurationPlan: ConfigurationPlan {
     // The leader's own address change is not verified, so gossip that shows it at another address is ignored.
     let members = directory.local.filter {
       $0.raftID != configuration.raftID || $0.address == configuration.raftAddress
@@ -141,7 +151,12 @@ extension RegionMachine {
     plan.configurationIndex = raft.configurationIndex
     plan.refused = leaderState?.refusedSteps(at: now.instant) ?? []
     plan.trustsAddresses = configuration.testOverrides.plantedBug == .replacedServerFlaps
-    return plan.next
+    plan.evictsVoters = configuration.testOverrides.plantedBug == .movedVoterEvictsAnother
+    // A new leader counts its election as a contact with each peer, so only a stored entry shows that one runs.
+    let peers = raft.peers(at: now.instant)
+    plan.silent = Set(
+      peers.filter { $0.matchIndex == .none || $0.lastContact > MembershipVerification.timeout }.map(\.id))
+    return plan
   }
 
   /// True when the change may be made now. Otherwise the servers concerned are being asked, and their answers trigger
@@ -194,8 +209,12 @@ extension RegionMachine {
     // A response from another server at another address was relayed, so it counts as no response.
     let isUnanswered = identity.map { !$0.id.isEmpty && $0.id != claim.id && $0.address != claim.address } ?? true
     if isUnanswered, verifiesServers, claim.isInconclusiveWithoutReply(lastContact: lastContact) {
+      // Other steps get their turn meanwhile.
+      if let step = leaderState?.verification?.step {
+        leaderState?.refuse(step, for: MembershipVerification.timeout / 4, at: now.instant)
+      }
       leaderState?.verification = nil
-      leaderState?.reconcileAt = now.instant + MembershipVerification.timeout / 4
+      leaderState?.reconcileAt = now.instant
       return
     }
     // The peer has committed a newer configuration, so this server leads from an outdated disk and must step down.
@@ -214,7 +233,7 @@ extension RegionMachine {
     guard let verification = leaderState?.verification, verification.waiting.isEmpty else { return }
     if verification.isRefuted {
       leaderState?.verification = nil
-      leaderState?.refuse(verification.step, at: now.instant)
+      leaderState?.refuse(verification.step, for: MembershipVerification.refusalTTL, at: now.instant)
       warnThrottled(
         "gossip asks for a Raft configuration change that the servers themselves do not confirm: "
           + verification.step.reason, &effects)

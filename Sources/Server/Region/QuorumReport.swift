@@ -90,6 +90,7 @@ extension RegionMachine {
         report.remarks += " Joining fails: \(failure)."
       }
       report.remedy = bootstrapRemedy
+      addOtherRegions(to: &report)
     } else if reachable.count < configuration.quorum {
       let missing = configuration.servers.filter { !reachable.contains($0) && $0.isVoter }.map(\.address)
       report.situation =
@@ -117,6 +118,22 @@ extension RegionMachine {
     }
     addProblems(to: &report)
     return report
+  }
+
+  /// Says so if the servers that are missing may be here under another `region`: they are listed, or wait as well.
+  private func addOtherRegions(to report: inout QuorumReport) {
+    guard report.lacksOnlyServers || bootstrap.bootstrapStatus == .waitsForLeader else { return }
+    let listed = joins.loop.listed
+    let strangers = directory.all.filter {
+      $0.status == .alive && $0.region != configuration.name
+        && ($0.cluster.isEmpty || listed.contains($0.gossipAddress))
+    }
+    guard !strangers.isEmpty else { return }
+    let names = strangers.prefix(8).map { "\($0.gossipAddress.host) in region \($0.region.quoted)" }
+    report.remarks +=
+      " Servers of other regions answer, and do not count for \(configuration.name.quoted): "
+      + names.joined(separator: ", ") + "."
+    report.remedy = "If they are meant to be one cluster, give all the same region and restart them. " + report.remedy
   }
 
   /// Whether a live server with another ID now has this server's address, as after the loss of a data directory.

@@ -105,40 +105,4 @@ public struct RegionConfiguration: Sendable {
   func isFounder(of raft: RaftConfiguration) -> Bool {
     bootstrapExpect == 1 && (!join.hasEntries || raft.servers.map(\.id) == [raftID])
   }
-
-  /// The gossip snapshot without members of regions that this server no longer federates with.
-  public func federated(_ snapshot: [String]) -> [String] {
-    // The snapshot also records which regions an operator has detached from ours.
-    var detachments = Detachments()
-    for line in snapshot { detachments.replay(line) }
-    guard federation != nil || !detachments.isEmpty else { return snapshot }
-    return snapshot.filter { line in
-      guard line.hasPrefix("alive: "), let space = line.lastIndex(of: " ") else { return true }
-      let member = line[..<space]
-      func isOf(_ region: String) -> Bool { member.hasSuffix(".\(region)") }
-      if detachments.regions.contains(where: isOf) { return false }
-      return federation.map { ($0 + [name]).contains(where: isOf) } ?? true
-    }
-  }
-
-  /// Gossip addresses that a snapshot file records as alive, in lines such as `alive: name 127.0.0.1:4648`.
-  ///
-  /// `keepingFailed` keeps failed members too: before there is a first configuration, a server that was once seen may
-  /// be part of another one.
-  public static func rememberedMembers(in lines: [String], keepingFailed: Bool) -> [SocketAddress] {
-    var members: [String: SocketAddress] = [:]
-    var order: [String] = []
-    for line in lines {
-      if line == "leave" {
-        members.removeAll()
-      } else if line.hasPrefix("alive: "), let space = line.dropFirst(7).lastIndex(of: " ") {
-        let name = String(line[line.index(line.startIndex, offsetBy: 7)..<space])
-        guard let address = SocketAddress(line[line.index(after: space)...]) else { continue }
-        if members.updateValue(address, forKey: name) == nil { order.append(name) }
-      } else if line.hasPrefix("not-alive: "), !keepingFailed {
-        members[String(line.dropFirst(11))] = nil
-      }
-    }
-    return order.compactMap { members[$0] }
-  }
 }

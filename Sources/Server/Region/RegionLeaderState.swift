@@ -30,6 +30,7 @@ struct RegionLeaderState: Sendable {
   var healthIndex = LogIndex.none
   /// The configuration change that is being confirmed.
   var verification: MembershipVerification?
+  /// The steps that are not tried again before these times.
   private var refusals: [ConfigurationPlan.Step: Instant] = [:]
 
   init(at now: Instant) {
@@ -41,12 +42,12 @@ struct RegionLeaderState: Sendable {
   var deadline: Instant? { earliest(min(reconcileAt, healthAt), yieldAt) }
 
   func refusedSteps(at now: Instant) -> Set<ConfigurationPlan.Step> {
-    Set(refusals.filter { now - $0.value < MembershipVerification.refusalTTL }.keys)
+    Set(refusals.filter { now < $0.value }.keys)
   }
 
-  mutating func refuse(_ step: ConfigurationPlan.Step, at now: Instant) {
-    refusals = refusals.filter { now - $0.value < MembershipVerification.refusalTTL }
-    if refusals.count < MembershipVerification.refusalsMax { refusals[step] = now }
+  mutating func refuse(_ step: ConfigurationPlan.Step, for time: Interval, at now: Instant) {
+    refusals = refusals.filter { now < $0.value }
+    if refusals.count < MembershipVerification.refusalsMax { refusals[step] = now + time }
   }
 
   mutating func scheduleYield(at now: Instant) { yieldAt = now + yieldDelay }

@@ -8,13 +8,17 @@ struct Joins: Sendable {
   var hints = JoinHints()
   /// Why the last attempt at an address failed, for the quorum report.
   var failures: [SocketAddress: JoinOutcome] = [:]
-  /// Why a join entry did not resolve.
-  var nameFailure: String?
+  /// The failures that were logged. Each is logged once, until the region is complete and nothing fails.
+  var warnings: Set<String> = []
+  var hasDialled = false
   /// See `BootstrapView.isForced`.
   var isForced = false
   /// Joins that an operator asked for.
   var commands: [JoinID: LocalCallID] = [:]
   var keyringCommands: [QueryID: LocalCallID] = [:]
+
+  /// The most failed members, and the most alive ones, that a round dials. Gossip can invent any number of them.
+  static let memberDialsMax = 16
 }
 
 extension RegionMachine {
@@ -26,15 +30,33 @@ extension RegionMachine {
     return directory.localAlive.count >= max(1, expected) && missingPeers.isEmpty
   }
 
-  /// Raft peers that gossip does not show alive. They are looked for at their own address and our gossip port.
+  /// The addresses in Raft's configuration at which gossip shows no alive server, with our gossip port if theirs is not
+  /// known. Our own former address is among them, because another server may have been given it.
   private var missingPeers: [SocketAddress] {
-    let alive = Set(directory.localAlive.map(\.address))
+    let alive = Set(directory.localAlive.map(\.address) + [configuration.raftAddress])
     return raft.configuration.servers.compactMap { server in
-      guard let address = SocketAddress(server.address), !alive.contains(address), server.id != configuration.raftID
-      else { return nil }
+      guard let address = SocketAddress(server.address), !alive.contains(address) else { return nil }
+      if server.id == configuration.raftID, configuration.testOverrides.plantedBug == .formerAddressNotDialled {
+        return nil
+      }
       if let known = directory.server(address: address) { return known.gossipAddress }
       return SocketAddress(address.host, port: configuration.gossipAdvertise.port)
     }
+  }
+
+  private var joinSituation: JoinLoop.Situation {
+    JoinLoop.Situation(
+      isRegionComplete: isRegionComplete,
+      hasCompany: !raft.isPristine || configuration.hasFormed || directory.all.count > 1, present: presentAddresses)
+  }
+
+  /// Where a round looks, besides the join entries.
+  private func missingAddresses(_ random: inout RandomSource) -> [SocketAddress] {
+    // A server that has left returns only through its join entries, or when it is joined.
+    if membership.hadLeft, !configuration.join.hasEntries, directory.all.count <= 1 { return [] }
+    let present = presentAddresses
+    let failed = directory.all.filter { $0.status == .failed && !present.contains($0.gossipAddress) }
+    return missingPeers + failed.map(\.gossipAddress).shuffled(using: &random).prefix(Joins.memberDialsMax)
   }
 
   private var presentAddresses: Set<SocketAddress> {
@@ -51,32 +73,34 @@ extension RegionMachine {
   }
 
   mutating func pollJoining(_ effects: inout Effects) {
-    let directive = joins.loop.poll(
-      isRegionComplete: isRegionComplete, present: presentAddresses, missing: missingPeers, at: now.instant,
-      random: &effects.random)
-    carryOut(directive, &effects)
+    var situation = joinSituation
+    situation.missing = missingAddresses(&effects.random)
+    situation.peers = directory.localAlive.prefix(Joins.memberDialsMax).map(\.gossipAddress)
+    let wanted = Set(joins.loop.listed + configuration.join.remembered + situation.missing)
+    joins.failures = joins.failures.filter { wanted.contains($0.key) }
+    if situation.isRegionComplete, joins.loop.lookupFailures.isEmpty,
+      joins.failures.keys.allSatisfy(situation.present.contains)
+    {
+      joins.warnings = []
+    }
+    carryOut(joins.loop.poll(situation, at: now.instant, random: &effects.random), &effects)
     // The wait for an address's first response expires without an event, so the view is refreshed here.
     updateBootstrapView(&effects)
   }
 
-  /// The answer to `.resolveJoinEntries`. `names` groups the addresses that share a name; `failures` says which entries
-  /// did not resolve, and why.
-  public mutating func joinAddressesResolved(
-    _ addresses: [SocketAddress], names: [[SocketAddress]], failures: [String], effects: inout Effects
-  ) {
-    let failure =
-      failures.isEmpty ? nil : failures.sorted().joined(separator: ", ") + "; correct the entry, or the name service"
-    if failure != joins.nameFailure { status.isStale = true }
-    joins.nameFailure = failure
-    if let failure { warnAboutJoin("failed to resolve a join entry", failure, at: nil, &effects) }
-    let directive = joins.loop.resolved(
-      addresses, names: configuration.testOverrides.plantedBug == .addressesCountAsMachines ? [] : names,
-      failure: failure,
-      isRegionComplete: isRegionComplete, present: presentAddresses, missing: missingPeers, at: now.instant,
-      random: &effects.random)
+  /// The answer to `.resolveJoinEntry`, or a part of it.
+  public mutating func joinEntryResolved(_ entry: Int, _ answer: AddressLookup, effects: inout Effects) {
+    let before = joins.loop.lookupFailures
+    let directives = joins.loop.resolved(entry: entry, answer, joinSituation, at: now.instant)
+    if joins.loop.lookupFailures != before { status.isStale = true }
+    for failure in answer.failures {
+      warnAboutJoin("failed to resolve a join entry", failure + Self.lookupRemedy, &effects)
+    }
     updateBootstrapView(&effects)
-    carryOut(directive, &effects)
+    carryOut(directives, &effects)
   }
+
+  private static let lookupRemedy = "; correct the entry, or the name service"
 
   /// `nomad server join`; answered by `.joinCommandFinished`.
   public mutating func join(_ id: LocalCallID, _ addresses: [SocketAddress], effects: inout Effects) {
@@ -99,15 +123,17 @@ extension RegionMachine {
     updateBootstrapView(&effects)
   }
 
-  private mutating func carryOut(_ directive: JoinLoop.Directive?, _ effects: inout Effects) {
-    switch directive {
-    case nil: break
-    case .resolve: events.append(.resolveJoinEntries)
-    case .join(let addresses):
-      if joins.loop.attempts == 0 { effects.log.log(.info, "agent.joiner", "starting retry join") }
-      // Each address gets its own join, so that a silent address does not delay the results of the others.
-      for address in addresses { _ = membership.join([address], at: now.instant, effects: &effects) }
-    case .giveUp(let text): events.append(.fatal(text))
+  private mutating func carryOut(_ directives: [JoinLoop.Directive], _ effects: inout Effects) {
+    for directive in directives {
+      switch directive {
+      case .resolve(let entry): events.append(.resolveJoinEntry(entry))
+      case .join(let address):
+        if !joins.hasDialled { effects.log.log(.info, "agent.joiner", "starting retry join") }
+        joins.hasDialled = true
+        // Each address gets its own join, so that a silent address does not delay the results of the others.
+        _ = membership.join([address], at: now.instant, effects: &effects)
+      case .giveUp(let text): events.append(.fatal(text))
+      }
     }
   }
 
@@ -146,30 +172,21 @@ extension RegionMachine {
     if outcome.isSuccess, !joins.loop.hasSucceeded {
       effects.log.log(.info, "agent.joiner", "retry join completed", ["initial_servers": "1", "agent_mode": "server"])
     }
-    let directive = joins.loop.joined(
-      outcome, isRegionComplete: isRegionComplete, at: now.instant, random: &effects.random)
+    let directives = joins.loop.joined(outcome, joinSituation, at: now.instant)
     let failed = outcome.isSuccess || outcome.result == .ownAddress ? nil : outcome
-    if joins.failures.count > JoinAddresses.countMax {
-      joins.failures = [:]
-      throttledWarnings.joins = [:]
-    }
     if joins.failures[outcome.address] != failed { status.isStale = true }
     joins.failures[outcome.address] = failed
-    // Join lists often name hosts that run no server, which is worth a warning only while servers are missing.
+    // Gossip has already reported a failed member, which is worth a warning only while the region lacks servers.
     let lacksServers = !isComplete(with: reduced(configuration.bootstrapExpect))
-    if let failure = failed?.failure, outcome.isMisconfiguration || lacksServers {
-      warnAboutJoin("join failed", failure, at: outcome.address, &effects)
+    if let failure = failed?.failure, lacksServers || joins.loop.listed.contains(outcome.address) {
+      warnAboutJoin("join failed", failure, &effects)
     }
-    carryOut(directive, &effects)
+    carryOut(directives, &effects)
   }
 
-  private mutating func warnAboutJoin(
-    _ message: String, _ failure: String, at address: SocketAddress?, _ effects: inout Effects
-  ) {
-    guard let count = throttledWarnings.joins[address, default: LogThrottle()].count(failure, at: now.instant) else {
-      return
-    }
-    effects.log.log(.warn, "agent.joiner", message, ["error": failure, "attempts": "\(count)"])
+  private mutating func warnAboutJoin(_ message: String, _ failure: String, _ effects: inout Effects) {
+    guard joins.warnings.count < 2 * JoinAddresses.countMax, joins.warnings.insert(failure).inserted else { return }
+    effects.log.log(.warn, "agent.joiner", message, ["error": failure])
   }
 
   /// A failure of the join loop that the operator should know about: a configuration mistake or, with
@@ -180,7 +197,9 @@ extension RegionMachine {
     if includingUnreachable, failed.isEmpty {
       failed = joins.failures.values.sorted { "\($0.address)" < "\($1.address)" }
     }
-    return failed.first(where: \.isMisconfiguration)?.failure ?? joins.nameFailure
+    let lookups = joins.loop.lookupFailures.sorted()
+    let lookupFailure = lookups.isEmpty ? nil : lookups.joined(separator: ", ") + Self.lookupRemedy
+    return failed.first(where: \.isMisconfiguration)?.failure ?? lookupFailure
       ?? (includingUnreachable ? failed.first?.failure : nil)
   }
 }

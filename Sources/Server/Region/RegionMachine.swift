@@ -117,12 +117,15 @@ public struct RegionMachine {
     membership = MembershipMachine(
       configuration: .of(configuration, announcement),
       cipher: configuration.keyring,
-      restoring: configuration.federated(restored.gossipSnapshot), at: now.instant, effects: &effects)
+      restoring: restored.gossipSnapshot, at: now.instant, effects: &effects)
+    var join = configuration.join
+    // Before there is a first configuration, a server that was once seen may be part of another one.
+    if raft.isPristine { join.remembered += membership.rememberedAddresses }
     joins = Joins(
       loop: JoinLoop(
-        configuration: configuration.join,
-        own: [configuration.gossipAdvertise] + configuration.ownGossipAddresses,
-        bootstrapsAlone: configuration.bootstrapExpect == 1, at: now.instant))
+        configuration: join, own: [configuration.gossipAdvertise] + configuration.ownGossipAddresses,
+        bootstrapsAlone: configuration.bootstrapExpect == 1, plantedBug: configuration.testOverrides.plantedBug,
+        at: now.instant))
     bootstrap = BootstrapMachine(
       configuration: .init(
         own: BootstrapServer(id: configuration.raftID, address: "\(configuration.raftAddress)"),
@@ -130,7 +133,7 @@ public struct RegionMachine {
         isVoter: configuration.isVoter && !configuration.hasFormed),
       restoring: restored.bootstrap,
       view: BootstrapView(
-        peers: [], unreachedJoinAddresses: configuration.join.remembered.count, isPristine: raft.isPristine,
+        peers: [], unreachedJoinAddresses: join.remembered.count, isPristine: raft.isPristine,
         hasSynced: !configuration.join.hasEntries || mixesClusters),
       at: now.instant)
     reportConfiguration()
@@ -263,8 +266,6 @@ public struct RegionMachine {
 
 /// State that keeps repeated warnings from flooding the log.
 struct ThrottledWarnings: Sendable {
-  /// Join failures by address, and under nil for names that do not resolve.
-  var joins: [SocketAddress?: LogThrottle] = [:]
   var names = LogThrottle()
   var nonPeers = LogThrottle()
   /// Conflicts of identity that were logged, and members that were refused.

@@ -52,8 +52,8 @@ public enum RegionEvent: Sendable {
   case persistBootstrap(BootstrapRecord)
   /// Append a line to the gossip snapshot file.
   case gossipSnapshotLine(String)
-  /// Resolve the configured join entries and call `joinAddressesResolved`.
-  case resolveJoinEntries
+  /// Look up the configured join entry at this position, and call `joinEntryResolved`.
+  case resolveJoinEntry(Int)
   /// The answer to `join`.
   case joinCommandFinished(LocalCallID, joined: Int, failures: [String])
   /// The answer to `changeKeyring`.

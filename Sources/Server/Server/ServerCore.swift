@@ -44,6 +44,7 @@ struct ServerCore {
   var backupReports = BackupReports()
   var volumeActivities: [VolumeActivity] = []
   var clients = ClientSessions()
+  var turnedAwayClients = TurnedAwayClients()
   var connectionLookups = ConnectionLookups()
   var forwardedReads = ForwardedReads()
   /// The writes that are proposed but not yet applied.
@@ -128,6 +129,8 @@ struct ServerCore {
     switch caller {
     case .remote(let id, _):
       audits.end(.request(id)) { $0.setOutcome(error: text) }
+      // This is the one place that both the leader's refusal and a relayed one pass.
+      if ClusterMismatch(error: text) != nil { recordTurnedAway(caller, .otherCluster, &effects) }
       rpc.fail(id, error: text, at: now.instant, effects: &effects)
     case .local(let id): events.append(.answered(id, .failure(RPCErrorMessage(text))))
     }

@@ -20,6 +20,7 @@ extension ServerMachine {
       if core.configuration.isAudited { core.beginAudit(of: request) }
       if let refusal = core.exceededLimit(of: request) { return core.fail(request.caller, refusal.text, &effects) }
     }
+    if request.method == .nodeRegister { core.turnedAwayClients.forget(core.origin(of: request.caller).host) }
     do {
       // A node's registration is first rewritten to include the fingerprint of its TLS key.
       guard request.method == .nodeRegister, let body = try core.registrationWithKey(request) else {

@@ -261,7 +261,7 @@ public struct ServerMachine {
       switch event {
       case .serversChanged: core.pushServerList(&effects)
       case .bootstrapReply(let token, let reply): status.bootstrapAnswered(token, reply, &core, &effects)
-      case .persistBootstrap, .gossipSnapshotLine, .resolveJoinEntries, .joinCommandFinished, .keyringCommandFinished,
+      case .persistBootstrap, .gossipSnapshotLine, .resolveJoinEntry, .joinCommandFinished, .keyringCommandFinished,
         .keyringChanged, .configurationCommitted, .status, .left, .fatal:
         core.events.append(.region(event))
       }

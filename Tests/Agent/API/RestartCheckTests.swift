@@ -85,6 +85,7 @@ import Testing
       "GET /v1/agent/members": members,
       "GET /v1/operator/raft/configuration?stale=": Self.peers(["s1", "s2", "s3"]),
       "GET /v1/operator/raft/configuration": Self.peers(["s1", "s2"]),
+      "GET /v1/operator/raft/configuration?region=global": Self.peers(["s1", "s2"]),
       "PUT /v1/agent/force-leave?node=s3.global&prune=1": "",
       "PUT /v1/agent/force-leave?node=10.0.0.3%3A4648": "", "PUT /v1/agent/force-leave?node=s1": "",
       "PUT /v1/agent/force-leave?node=nobody": "",
@@ -135,7 +136,7 @@ import Testing
   @Test func `force-leave reports what it did`() {
     var bench = bench(Self.failed)
     #expect(bench.run("server force-leave 10.0.0.3:4648") == 0)
-    #expect(bench.output == "s3.global (failed) was marked as left; the leader removes it from Raft\n")
+    #expect(bench.output == "s3.global (failed) was marked as left; it is out of Raft\n")
     #expect(bench.run("server force-leave s1") == 0)
     #expect(bench.errors.hasPrefix("s1.global is alive and was not changed"))
     #expect(bench.run("server force-leave nobody") == 0)

@@ -135,11 +135,30 @@ import Wire
     #expect(end.servers == [server("x", at: 3), server("y", at: 4)] && end.steps == 2)
   }
 
-  @Test func `two servers that swap addresses both end up in the configuration`() throws {
-    let end = try settled(
-      [server("x", at: 2), server("y", at: 3)], [member("a", "x", at: 3), member("b", "y", at: 2)])
-    #expect(end.servers == [server("x", at: 3), server("y", at: 2, isVoter: false)])
-    #expect(end.steps == 3)
+  /// Four servers stand at any four of five addresses. The leader runs, and each of the others may be off.
+  @Test func `no server loses its vote however addresses are handed out`() throws {
+    let ids = ["l", "x", "y", "z"]
+    var random = RandomSource(seed: 1)
+    for _ in 0..<500 {
+      let hosts = (1...5).shuffled(using: &random)
+      let live = try zip(ids, hosts).filter { $0.0 == "l" || random.chance(0.7) }.map { try member($0, $0, at: $1) }
+      var plan = ConfigurationPlan(
+        configuration: RaftConfiguration(zip(ids, 1...).map { server($0, at: $1) }), own: "l", members: live)
+      for _ in live { if let step = plan.next { plan.configuration = try plan.configuration.applying(step.change) } }
+      #expect(plan.next == nil && plan.configuration.defect == nil && plan.configuration.voterCount == 4)
+      #expect(live.allSatisfy { plan.configuration.server(id: $0.id)?.address == "\($0.address)" })
+    }
+  }
+
+  @Test func `a voter is not removed while the others that answer are too few, and other steps go on`() throws {
+    var plan = ConfigurationPlan(
+      configuration: RaftConfiguration([server("l", at: 1), server("x", at: 2), server("y", at: 3)]), own: "l",
+      members: [try member("l", "l", at: 1), try member("x", "x", at: 2, .left)])
+    #expect(plan.next?.change == .remove(id: "x"))
+    plan.silent = ["y"]
+    #expect(plan.next == nil)
+    plan.departed = [try member("y", "y", at: 3, .left)]
+    #expect(plan.next?.change == .remove(id: "y"))
   }
 
   @Test func `under protocol 2 the address identifies the server`() throws {

@@ -7,120 +7,148 @@ import Testing
 @Suite struct JoinLoopTests {
   static let own = SocketAddress(.v4(0x7F00_0001), port: 4648)
   static let other = SocketAddress(.v4(0x7F00_0002), port: 4648)
+  static let third = SocketAddress(.v4(0x7F00_0003), port: 4648)
 
-  private func loop(_ change: (inout JoinLoop.Configuration) -> Void = { _ in }) -> JoinLoop {
-    var configuration = JoinLoop.Configuration()
-    configuration.hasEntries = true
-    change(&configuration)
-    return JoinLoop(configuration: configuration, own: [Self.own], at: .start)
-  }
+  /// A loop whose lookups and dials end at once, unless they have no answer.
+  struct Bench {
+    var loop: JoinLoop
+    var now = Instant.start
+    var situation = JoinLoop.Situation()
+    /// The answer for each entry; nil if it never comes.
+    var entries: [AddressLookup?]
+    /// An address that is not among them refuses the connection.
+    var results: [SocketAddress: JoinOutcome.Result] = [:]
+    var silent: Set<SocketAddress> = []
+    private(set) var dials: [(address: SocketAddress, at: Instant)] = []
+    private(set) var lookupCount = 0
+    private(set) var lastWords: String?
+    private var random = RandomSource(seed: 1)
 
-  /// One round with the given result; returns what follows and when the next one is due.
-  private func round(
-    _ loop: inout JoinLoop, at now: Instant, result: JoinOutcome.Result = .failed(.refused),
-    isRegionComplete: Bool = false,
-    _ random: inout RandomSource
-  ) -> JoinLoop.Directive? {
-    let first = loop.poll(isRegionComplete: isRegionComplete, present: [], missing: [], at: now, random: &random)
-    if first == .resolve {
-      _ = loop.resolved(
-        [Self.own, Self.other], isRegionComplete: isRegionComplete, present: [], missing: [], at: now, random: &random)
+    init(
+      _ entries: [AddressLookup?], bootstrapsAlone: Bool = false,
+      _ change: (inout JoinLoop.Configuration) -> Void = { _ in }
+    ) {
+      var configuration = JoinLoop.Configuration()
+      configuration.entryCount = entries.count
+      change(&configuration)
+      self.entries = entries
+      loop = JoinLoop(configuration: configuration, own: [own], bootstrapsAlone: bootstrapsAlone, at: .start)
     }
-    return loop.joined(
-      JoinOutcome(address: Self.other, result: result), isRegionComplete: isRegionComplete, at: now, random: &random)
+
+    var isSynced: Bool { loop.hasSynced(known: situation.present, at: now) }
+
+    mutating func run(_ time: Interval) {
+      let end = now + time
+      while let due = loop.deadline, due <= end {
+        now = due
+        carryOut(loop.poll(situation, at: now, random: &random))
+      }
+      now = end
+    }
+
+    mutating func carryOut(_ directives: [JoinLoop.Directive]) {
+      for directive in directives {
+        switch directive {
+        case .resolve(let entry):
+          lookupCount += 1
+          if let answer = entries[entry] { carryOut(loop.resolved(entry: entry, answer, situation, at: now)) }
+        case .join(let address):
+          dials.append((address, now))
+          let outcome = JoinOutcome(address: address, result: results[address] ?? .failed(.refused))
+          if !silent.contains(address) { carryOut(loop.joined(outcome, situation, at: now)) }
+        case .giveUp(let text): lastWords = text
+        }
+      }
+    }
   }
 
-  private func succeed(_ loop: inout JoinLoop, _ address: SocketAddress, _ random: inout RandomSource) {
-    let outcome = JoinOutcome(address: address, result: .joined(nodes: 2))
-    _ = loop.joined(outcome, isRegionComplete: false, at: .start, random: &random)
-  }
+  private static let both = AddressLookup([own, other])
+  private static let unknownName = AddressLookup(failures: ["no such name"])
 
   @Test func `retries within half a second for a minute, then backs off`() {
-    var random = RandomSource(seed: 1)
-    var loop = loop()
-    var now = Instant.start
-    var pauses: [Interval] = []
-    while now < .start + .minutes(5) {
-      #expect(round(&loop, at: now, &random) == nil)
-      guard let next = loop.deadline else {
-        Issue.record("the loop must go on")
-        return
+    var bench = Bench([Self.both])
+    bench.run(.minutes(5))
+    let pauses = zip(bench.dials, bench.dials.dropFirst()).map { (at: $0.at, length: $1.at - $0.at) }
+    #expect(pauses[0].length <= .milliseconds(125))
+    #expect(pauses.allSatisfy { $0.at >= .start + .seconds(59) || $0.length <= .milliseconds(500) })
+    #expect(pauses.last.map { $0.length > .seconds(20) } == true)
+    #expect(bench.dials.allSatisfy { $0.address == Self.other })
+  }
+
+  @Test func `entries are looked up again only while something is missing`() {
+    var bench = Bench([Self.both])
+    bench.results[Self.other] = .joined(nodes: 2)
+    bench.situation = JoinLoop.Situation(isRegionComplete: true, present: [Self.other])
+    bench.run(.minutes(5))
+    #expect(bench.lookupCount == 1 && bench.dials.count == 1)
+    bench.situation.missing = [Self.third]
+    bench.loop.retrySoon(at: bench.now)
+    bench.run(.milliseconds(100))
+    #expect(bench.lookupCount == 2 && bench.dials.last?.address == Self.third)
+  }
+
+  @Test func `a server without entries looks for the members that it misses`() {
+    var bench = Bench([])
+    bench.run(.minutes(5))
+    bench.situation.missing = [Self.other]
+    bench.run(.minutes(1))
+    #expect(bench.dials.last?.address == Self.other)
+  }
+
+  @Test(arguments: ["retry_max", "start_join"])
+  func `a limit ends only a server that has no company and is not in its own list`(setting: String) {
+    func lastWords(_ entry: AddressLookup, _ prepare: (inout Bench) -> Void = { _ in }) -> String? {
+      var bench = Bench([entry]) {
+        $0.retryInterval = .seconds(2)
+        if setting == "retry_max" { $0.retryMax = 2 } else { $0.firstRoundIsFatal = true }
       }
-      pauses.append(next - now)
-      if now < .start + .seconds(59) { #expect(next - now <= .milliseconds(500)) }
-      now = next
+      prepare(&bench)
+      bench.run(.milliseconds(3999))
+      if setting == "retry_max" { #expect(bench.lastWords == nil) }
+      bench.run(.seconds(10))
+      return bench.lastWords
     }
-    #expect(pauses[0] <= .milliseconds(125))
-    #expect(pauses.last.map { $0 > .seconds(20) } == true)
+    let other = AddressLookup([Self.other])
+    #expect(lastWords(other)?.contains(setting) == true)
+    #expect(lastWords(Self.unknownName)?.contains("no such name") == true)
+    #expect(lastWords(Self.both) == nil)
+    #expect(lastWords(other) { $0.results[Self.other] = .ownAddress } == nil)
+    #expect(lastWords(other) { $0.situation.hasCompany = true } == nil)
   }
 
-  @Test func `the server's own address is not dialed and does not count as success`() {
-    var random = RandomSource(seed: 1)
-    var loop = loop()
-    #expect(loop.poll(isRegionComplete: false, present: [], missing: [], at: .start, random: &random) == .resolve)
-    let next = loop.resolved([Self.own], isRegionComplete: false, present: [], missing: [], at: .start, random: &random)
-    #expect(next == nil && !loop.hasSucceeded && loop.deadline != nil)
-    succeed(&loop, Self.own, &random)
-    #expect(!loop.hasSucceeded)
+  @Test func `an address that has led to this server is dialled again`() {
+    var bench = Bench([AddressLookup([Self.other])])
+    bench.results[Self.other] = .ownAddress
+    bench.run(.minutes(2))
+    #expect(!bench.loop.hasSucceeded)
+    bench.results[Self.other] = .joined(nodes: 2)
+    bench.run(.minutes(1))
+    #expect(bench.loop.hasSucceeded)
   }
 
-  @Test func `continues in the background after a success`() {
-    var random = RandomSource(seed: 1)
-    var loop = loop()
-    #expect(round(&loop, at: .start, result: .joined(nodes: 2), isRegionComplete: true, &random) == nil)
-    #expect(loop.hasSucceeded)
-    #expect(loop.deadline.map { $0 > .start + .seconds(20) } == true)
-    loop.retrySoon(at: .start + .seconds(1))
-    #expect(loop.deadline.map { $0 <= .start + .milliseconds(1100) } == true)
-  }
-
-  @Test func `gives up after the configured intervals without any success`() {
-    var random = RandomSource(seed: 1)
-    var loop = loop {
-      $0.retryMax = 2
-      $0.retryInterval = .seconds(2)
+  /// Otherwise a new server that a balancer sends to itself, or to another new one, could found a second cluster.
+  @Test(arguments: [JoinOutcome.Result.ownAddress, .joined(nodes: 2)])
+  func `one answer of a balancer is not enough for the first quorum`(result: JoinOutcome.Result) {
+    var bench = Bench([AddressLookup([Self.other])], bootstrapsAlone: true)
+    bench.silent = [Self.other]
+    bench.run(.zero)
+    for count in 1...JoinAddresses.indirectAnswersMin {
+      #expect(!bench.isSynced && bench.dials.count == count)
+      bench.carryOut(bench.loop.joined(JoinOutcome(address: Self.other, result: result), bench.situation, at: .start))
     }
-    var now = Instant.start
-    while now < .start + .seconds(10) {
-      if case .giveUp(let sentence)? = round(&loop, at: now, &random) {
-        #expect(now >= .start + .seconds(4))
-        #expect(sentence.contains("retry_max"))
-        return
-      }
-      guard let next = loop.deadline else { break }
-      now = next
-    }
-    Issue.record("it must give up")
-  }
-
-  @Test func `a failed start_join stops the agent immediately`() {
-    var random = RandomSource(seed: 1)
-    var loop = loop { $0.firstRoundIsFatal = true }
-    guard case .giveUp(let sentence)? = round(&loop, at: .start, &random) else {
-      Issue.record("it must give up")
-      return
-    }
-    #expect(sentence.contains("start_join"))
-  }
-
-  @Test func `addresses that never answered count as possible servers`() {
-    var random = RandomSource(seed: 1)
-    var loop = loop()
-    _ = round(&loop, at: .start, &random)
-    #expect(loop.unreached(known: []) == [Self.other])
-    #expect(loop.unreached(known: [Self.other]) == [])
+    #expect(bench.isSynced)
   }
 
   @Test func `an address that keeps refusing runs no server, but a silent one may`() {
-    var random = RandomSource(seed: 1)
-    var loop = loop()
-    for second in 0...5 {
-      #expect(loop.unreached(known: []) == (second == 0 ? [] : [Self.other]))
-      _ = round(&loop, at: .start + .seconds(1) * second, &random)
-    }
-    #expect(loop.unreached(known: []) == [])
-    _ = round(&loop, at: .start + .seconds(6), result: .failed(.timedOut), &random)
-    #expect(loop.unreached(known: []) == [Self.other])
+    var bench = Bench([Self.both])
+    bench.run(.milliseconds(4900))
+    #expect(bench.loop.unreached(known: []) == [Self.other])
+    #expect(bench.loop.unreached(known: [Self.other]) == [])
+    bench.run(.seconds(1))
+    #expect(bench.loop.unreached(known: []) == [])
+    bench.results[Self.other] = .failed(.timedOut)
+    bench.run(.seconds(1))
+    #expect(bench.loop.unreached(known: []) == [Self.other])
   }
 
   @Test func `machines are counted, not addresses`() throws {
@@ -140,56 +168,54 @@ import Testing
     #expect(try unreached([pool], known: ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) == 3)
   }
 
-  @Test func `a silent address does not hold up the next round`() {
-    var random = RandomSource(seed: 1)
-    var loop = loop()
-    let silent = SocketAddress(.v4(0x7F00_0003), port: 4648)
-    var rounds: [JoinLoop.Directive] = []
-    while let now = loop.deadline, now < .start + .seconds(2) {
-      guard loop.poll(isRegionComplete: false, present: [], missing: [], at: now, random: &random) == .resolve,
-        let join = loop.resolved(
-          [silent, Self.other], isRegionComplete: false, present: [], missing: [], at: now, random: &random)
-      else { continue }
-      rounds.append(join)
-      let refusal = JoinOutcome(address: Self.other, result: .failed(.refused))
-      _ = loop.joined(refusal, isRegionComplete: false, at: now, random: &random)
-    }
-    #expect(rounds.prefix(3) == [.join([silent, Self.other]), .join([Self.other]), .join([Self.other])])
+  @Test func `neither a silent address nor a slow name holds up another`() {
+    let partial = AddressLookup([Self.other], isPartial: true)
+    var bench = Bench([nil, AddressLookup([Self.third]), partial])
+    bench.silent = [Self.third]
+    bench.run(.seconds(1))
+    #expect(bench.dials.prefix(4).map(\.address) == [Self.third, Self.other, Self.other, Self.other])
   }
 
   /// Decision 0001: being joined by another server is not enough.
   @Test func `counts as synced only after reading the view of a join entry`() {
-    var random = RandomSource(seed: 1)
-    func isSynced(_ loop: JoinLoop) -> Bool { loop.hasSynced(known: [Self.other], at: .start + .seconds(10)) }
-    func resolved(_ addresses: [SocketAddress], failure: String? = nil) -> JoinLoop {
-      var loop = self.loop()
-      #expect(!isSynced(loop))
-      _ = loop.poll(isRegionComplete: false, present: [], missing: [], at: .start, random: &random)
-      _ = loop.resolved(
-        addresses, failure: failure, isRegionComplete: false, present: [Self.other], missing: [], at: .start,
-        random: &random)
-      return loop
+    var bench = Bench([Self.both])
+    bench.situation = JoinLoop.Situation(present: [Self.other], missing: [Self.third])
+    bench.results[Self.third] = .joined(nodes: 2)
+    bench.run(.seconds(10))
+    #expect(!bench.isSynced)
+    bench.results[Self.other] = .joined(nodes: 2)
+    bench.run(.seconds(1))
+    #expect(bench.isSynced)
+  }
+
+  @Test func `an unusable entry delays the server that the others join, and stops one that expects to be alone`() {
+    func isSynced(_ entries: [AddressLookup?], after seconds: Int64, alone: Bool = false) -> Bool {
+      var bench = Bench(entries, bootstrapsAlone: alone)
+      bench.run(.seconds(seconds))
+      return bench.isSynced
     }
-    var loop = resolved([Self.own, Self.other])
-    #expect(
-      loop.state == .joining([Self.other], until: .start + JoinLoop.roundLength),
-      "who is present is joined all the same")
-    succeed(&loop, SocketAddress(.v4(0x7F00_0009), port: 4648), &random)
-    #expect(!isSynced(loop))
-    succeed(&loop, Self.other, &random)
-    #expect(isSynced(loop))
-    #expect(isSynced(resolved([Self.own])))
-    #expect(!isSynced(resolved([Self.own], failure: "no such name")))
-    #expect(!isSynced(resolved([])))
-    #expect(isSynced(self.loop { $0.hasEntries = false }))
+    let own = AddressLookup([Self.own])
+    #expect(isSynced([], after: 0) && isSynced([own], after: 0))
+    for unusable in [Self.unknownName, nil] {
+      #expect(!isSynced([own, unusable], after: 4) && isSynced([own, unusable], after: 5))
+      #expect(!isSynced([own, unusable], after: 60, alone: true) && !isSynced([unusable], after: 60))
+    }
+  }
+
+  @Test func `a server whose entries are all wrong reads the view of one that has found it`() {
+    var bench = Bench([Self.unknownName])
+    bench.situation = JoinLoop.Situation(present: [Self.other], peers: [Self.own, Self.other])
+    bench.results[Self.other] = .joined(nodes: 2)
+    bench.run(.seconds(4))
+    #expect(!bench.isSynced && bench.dials.isEmpty)
+    bench.run(.seconds(2))
+    #expect(bench.isSynced)
   }
 
   @Test func `a new member triggers an immediate round`() {
-    var random = RandomSource(seed: 1)
-    var loop = self.loop()
-    #expect(round(&loop, at: .start, &random) == nil)
-    let now = Instant.start + .milliseconds(5)
-    loop.recordNewMember(at: now)
-    #expect(loop.deadline == now)
+    var bench = Bench([Self.both])
+    bench.run(.milliseconds(5))
+    bench.loop.recordNewMember(at: bench.now)
+    #expect(bench.loop.deadline == bench.now)
   }
 }

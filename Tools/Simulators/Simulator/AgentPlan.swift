@@ -30,6 +30,8 @@ public struct AgentPlan: Sendable {
     public var join: [SocketAddress]
     /// The addresses in `join` that share a name.
     public var names: [[SocketAddress]] = []
+    /// Further entries, which `Simulation.names` resolves.
+    var joinNames: [String] = []
     public var isWitness = false
     /// Stands in for a Nomad server with this build, which models all of a region's data.
     public var nomadBuild: String?
@@ -102,7 +104,7 @@ public struct AgentPlan: Sendable {
         responseHeaders: []))
   }
 
-  func serverConfiguration(_ plan: ServerPlan, id: String, _ restored: ServerRestoredState) -> ServerConfiguration {
+  func serverConfiguration(_ plan: ServerPlan, id: String) -> ServerConfiguration {
     var server = RegionConfiguration(
       name: region, serverName: name, datacenter: datacenter, id: id, build: "1.1.2", gossipAdvertise: gossipAddress,
       rpcAdvertise: rpcAddress)
@@ -116,15 +118,12 @@ public struct AgentPlan: Sendable {
     server.federation = plan.federation
     server.raftLimits = plan.limits
     server.autopilot.enableRedundancyZones = !plan.zone.isEmpty
-    server.join.hasEntries = !plan.join.isEmpty
+    server.join.entryCount = plan.joinNames.count + (plan.join.isEmpty ? 0 : 1)
     var result = ServerConfiguration(region: server)
     result.heartbeatFailoverTTL = plan.heartbeatFailoverTTL
     result.snapshotInterval = plan.snapshotInterval
     result.rpc.tls = security
     plan.adjust?(&result)
-    result.region.join.remembered = RegionConfiguration.rememberedMembers(
-      in: result.region.federated(restored.region.gossipSnapshot),
-      keepingFailed: restored.region.raft == RaftRestoredState())
     return result
   }
 

@@ -6,7 +6,7 @@ extension Simulation {
   static let dialRetransmission = Interval.seconds(1)
 
   func connect(_ agent: VirtualAgent, _ id: ConnectionID, to address: SocketAddress, _ within: Interval) {
-    let address = agent.plan.client?.routes[address] ?? address
+    let address = balanced(agent.plan.client?.routes[address] ?? address)
     statistics.streams += 1
     nextPort = nextPort == .max ? 30_000 : nextPort + 1
     let stream = VirtualStream(

@@ -71,7 +71,7 @@ extension Simulation {
       checker.violation("\(agent.plan.name) cannot read its own disk: \(error)")
       return nil
     }
-    var configuration = agent.plan.serverConfiguration(plan, id: agent.serverID, restored)
+    var configuration = agent.plan.serverConfiguration(plan, id: agent.serverID)
     if let credentials = agent.credentials {
       configuration.rpc.tls?.acceptsJoiners = true
       configuration.region.hasFormed = credentials.hasFormed

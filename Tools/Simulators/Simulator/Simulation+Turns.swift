@@ -110,15 +110,7 @@ extension Simulation {
     case .work(let work):
       process.pool.append(work, to: work.lane)
       startPoolWork(agent)
-    case .resolve(let query):
-      let answer = agent.joinSource?()
-      after(answer?.delay ?? random.interval(.zero, .milliseconds(3))) { [self] in
-        let addresses = answer?.addresses ?? addresses(for: query, agent)
-        let failures = answer?.failure.map { [$0] } ?? []
-        turn(agent, life: life) {
-          $0.resolved(query, addresses, names: agent.plan.server?.names ?? [], failures: failures, at: $1)
-        }
-      }
+    case .resolve(let query): resolve(query, for: agent)
     // There is no reset file, and no web.
     case .lookUp(let lookup): process.machine.lookedUp(lookup, .success([]), at: moment(agent))
     case .callConsul(let call): send(call, from: agent)
@@ -148,14 +140,6 @@ extension Simulation {
       agent.fatal = words
       if words == nil { agent.hasLeft = status == 0 }
       note("\(agent.plan.name) ends with status \(status)\(words.map { ": " + $0 } ?? "")")
-    }
-  }
-
-  private func addresses(for query: NameQuery, _ agent: VirtualAgent) -> [SocketAddress] {
-    switch query {
-    case .joinEntries: agent.plan.server?.join ?? []
-    case .join(_, let texts), .setServers(_, let texts): texts.compactMap { SocketAddress($0) }
-    case .clientServer(let name): agent.plan.client?.names[name] ?? []
     }
   }
 

@@ -28,6 +28,10 @@ public final class Simulation {
 
   var queue = EventQueue<Event>()
   var agentsByHost: [IPAddress: VirtualAgent] = [:]
+  var names: [String: VirtualName] = [:]
+  var balancers: [IPAddress: VirtualBalancer] = [:]
+  /// A planted bug of the shell: no join entry is answered before the slowest.
+  var waitsForSlowestEntry = false
   /// Directed pairs that nothing passes between.
   var cuts: Set<Cut> = []
   var nextPort: UInt16 = 30_000

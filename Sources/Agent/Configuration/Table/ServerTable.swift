@@ -162,10 +162,10 @@ extension SettingBlock {
         "retry_join", .list(of: .text),
         "Tried until one answers: addresses, names, `provider=NAME ...`, `exec=PROGRAM` or `file=PATH`."
       ) { $0.retry.map(\.text) },
-      row("start_join", .list(of: .text), "Tried once; the agent ends if none answers. Servers only.") {
+      row("start_join", .list(of: .text), "A new server ends if none answers, unless it is one. Servers only.") {
         $0.start.map(\.text)
       },
-      row("retry_max", .integer, "Attempts after the first; 0: for ever.") { $0.retryMax }
+      row("retry_max", .integer, "Intervals after which a new agent ends; 0: never.") { $0.retryMax }
         .shown(as: "RetryMaxAttempts"),
       row("retry_interval", .duration, "Time between attempts.") { $0.retryInterval },
     ])

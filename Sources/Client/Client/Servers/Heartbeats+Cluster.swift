@@ -4,7 +4,8 @@ import Wire
 
 /// A client belongs to one cluster. Another cluster would tell it to stop every task, so reaching it through a wrong
 /// address does not move the client. It moves when the operator names other servers, or when the other cluster has
-/// taken the place of its own, as after all servers were wiped.
+/// taken the place of its own, as after all servers were wiped. A client without tasks has nothing to lose, and also
+/// moves when its own cluster is silent and its whole configuration leads to the other.
 ///
 /// Recovery from a loss of quorum keeps the cluster ID but makes a new Raft cluster ID. If the lost servers start
 /// again, there are two clusters. The client moves to the recovered one when its own is gone, and does not return.
@@ -77,6 +78,7 @@ extension Heartbeats {
     for failure in failures {
       guard case .otherCluster(let other?) = failure.cause,
         let reason = reasonToChangeCluster(other, at: failure.address, mayBeAlive: mayBeAlive, core)
+          ?? (mayBeAlive ? nil : reasonToFollowConfiguration(to: other, failures, core))
       else { continue }
       let hasSameState = other.cluster == core.persisted.cluster
       let from = hasSameState ? core.persisted.raftCluster : core.persisted.cluster
@@ -90,6 +92,28 @@ extension Heartbeats {
       return true
     }
     return false
+  }
+
+  /// Nil unless the client has no tasks, and every configured entry leads to `other` and none to a server of its own.
+  private func reasonToFollowConfiguration(
+    to other: ClusterMismatch, _ failures: [ServerFailure], _ core: ClientCore
+  ) -> String? {
+    guard !core.hasTasks, hasLostServers(core), !isPredecessor(other, core), !core.configuration.has(.staysWithoutTasks)
+    else { return nil }
+    var leadsToOther: [SocketAddress: Bool] = [:]
+    for failure in failures {
+      if case .otherCluster(let found) = failure.cause {
+        leadsToOther[failure.address] = found?.cluster == other.cluster
+      }
+    }
+    let entries =
+      core.configuration.servers.map { [$0] }
+      + core.configuration.serverNames.map { name in resolved.first { $0.name == name }?.addresses ?? [] }
+    let haveAllMoved = entries.allSatisfy { addresses in
+      addresses.contains { leadsToOther[$0] == true || other.servers.contains($0) }
+        && addresses.allSatisfy { leadsToOther[$0] ?? !core.isKnown($0) }
+    }
+    return haveAllMoved && !entries.isEmpty ? "it has no tasks, and its configured servers are now that cluster's" : nil
   }
 
   /// Nil if the client stays. `mayBeAlive` is true if a server that may belong to the client's own cluster has

@@ -45,6 +45,7 @@ extension Heartbeats {
     // A clone that kept retrying would take the node over whenever the original's agent restarts.
     if core.persisted.isRefused, core.hasChangedHost {
       logRefusal(core, &effects)
+      endTrial(failure: "this host is a copy of another node, and asks no server; see its log", &core)
       joinDeadline = nil
       nextRound = core.now + Self.refusalLogInterval
       return
@@ -170,6 +171,11 @@ extension Heartbeats {
       joinDeadline = nil
       if text.contains(Self.banPhrase) { core.isBanned = true }
       failure = self.failure(of: address, refusing: text, core)
+      // Such a server is there, although it has no leader or does not know the node yet.
+      let code = RPCErrorCode(parsing: text)
+      if failure.cause == .refusal(text), serversOnTrial.contains(address), code != .noPathToRegion {
+        endTrial(failure: nil, &core)
+      }
     case .failure(let reason, _): failure = diagnose(reason, of: address, &core, &effects)
     }
     round?.failures.append(failure)
@@ -178,6 +184,7 @@ extension Heartbeats {
     switch failure.cause {
     case .refusal(let text) where kind.isFinal(text):
       guard kind == .heartbeat, address != core.servers.first, !mayChangeCluster(core) else {
+        if !serversOnTrial.isEmpty { failTrial(round?.failures ?? [], outcome: "it keeps trying", &core) }
         endRound(&core, &effects)
         return handleFinalRefusal(kind, failure, text, &core, &effects)
       }
@@ -214,6 +221,8 @@ extension Heartbeats {
     let silent = round?.attempts.map(\.address).filter { earlier.contains($0) && !core.isConnected(to: $0) } ?? []
     let failures = (round?.failures ?? []) + silent.map { ServerFailure(address: $0, cause: .call(.dial(.timedOut))) }
     let hasMoved = core.servers.first != address
+    if serversOnTrial.contains(address) { endTrial(failure: nil, &core) }
+    if !serversOnTrial.isEmpty { failTrial(failures, outcome: "it goes on with \(address)", &core) }
     endRound(&core, &effects)
     // The backoff keeps growing while the servers accept registrations but then forget the node again.
     if kind == .heartbeat || lostRegistrations == 0 { backoff.reset() }
@@ -354,6 +363,7 @@ extension Heartbeats {
       keep(identity: "", &core)
       return registerAgain(&core, &effects)
     }
+    if !serversOnTrial.isEmpty { failTrial(failed.failures, outcome: "it keeps trying", &core) }
     pendingEvents.append(.failed)
     failingSince = failingSince ?? failed.startedAt
     let wait = backoff.next(using: &effects.random)

@@ -126,10 +126,28 @@ extension Heartbeats {
 
   /// Replaces the list with an operator's until a server sends its own. The next round starts immediately.
   mutating func setServers(_ list: [SocketAddress], _ core: inout ClientCore, _ effects: inout Effects) {
-    guard !list.isEmpty, !core.isStopped else { return }
+    guard !list.isEmpty, !core.isStopped else { return core.emit(.serversTried(failure: "the client is stopping")) }
+    // A mistake in the list must not cost the client its servers.
+    hints = ServerList.unique(core.persisted.servers + hints)
     core.servers.replace(with: list)
     core.remember(servers: core.servers.listed)
     hasNewConfiguredServers = true
+    serversOnTrial = list
     restartRound(&core, &effects)
+  }
+
+  /// Tells the operator who has named other servers what has come of it.
+  mutating func endTrial(failure: String?, _ core: inout ClientCore) {
+    guard !serversOnTrial.isEmpty else { return }
+    serversOnTrial = []
+    core.emit(.serversTried(failure: failure))
+  }
+
+  /// Ends the trial after a round in which none of the named servers has served the client.
+  mutating func failTrial(_ failures: [ServerFailure], outcome: String, _ core: inout ClientCore) {
+    let causes = serversOnTrial.map { address in
+      failures.first { $0.address == address }?.text ?? "\(address): no answer"
+    }
+    endTrial(failure: "no server there serves this client (\(causes.joined(separator: "; "))); \(outcome)", &core)
   }
 }

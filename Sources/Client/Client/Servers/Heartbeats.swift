@@ -68,6 +68,8 @@ struct Heartbeats: Sendable {
   var nextRebalance: Instant
   /// The operator has named other servers since the client last reached its cluster.
   var hasNewConfiguredServers: Bool
+  /// The servers that an operator has named, until a round has tried them.
+  var serversOnTrial: [SocketAddress] = []
   /// The last server list that a server pushed, to recognise an older one that arrives later on the same session.
   var lastPush: (session: SessionID, index: UInt64)?
   var lastPushAt: Instant?
@@ -85,7 +87,8 @@ struct Heartbeats: Sendable {
     nextResolve = core.now
     nextRound = core.now
     nextRebalance = core.now + ClientTiming.rebalanceMin + effects.random.interval(.zero, ClientTiming.rebalanceMin)
-    joinDeadline = core.configuration.joinTimeMax.map { core.now + $0 }
+    // A client that has had servers may have tasks to look after, and waits for their return.
+    joinDeadline = core.persisted.servers.isEmpty ? core.configuration.joinTimeMax.map { core.now + $0 } : nil
     hasNewConfiguredServers = core.isReconfigured
     requestResolution(&core)
   }
@@ -143,6 +146,7 @@ struct Heartbeats: Sendable {
 
   mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
     nextRound = nil
+    endTrial(failure: "the client is stopping", &core)
     probes.stop(effects: &effects)
     endRound(&core, &effects)
   }

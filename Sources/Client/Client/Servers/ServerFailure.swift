@@ -63,9 +63,9 @@ struct ServerFailure: Hashable, Sendable {
     case .port(.client): return "list only servers in servers and retry_join; clients do not relay for each other"
     case .port: return portAdvice
     case .otherCluster:
-      return "this client stays with its own cluster and keeps its tasks; correct the address, or, to move the client "
-        + "to that cluster, drain it and run `nomadd join` on it with a token of that cluster, or, where there are no "
-        + "ACLs, `nomad node config -update-servers \(address)`"
+      return "a client stays with its own cluster while it has tasks, or while any of its configured servers may still "
+        + "be that cluster's; correct the address, or, to move the client, drain it and run `nomadd join` on it with a "
+        + "token of the other cluster, or, where there are no ACLs, `nomad node config -update-servers \(address)`"
     case .refusal(let text) where RPCErrorCode(parsing: text) == .noPathToRegion:
       return "this client has region = \"\(region)\"; set it to the region of its servers"
     case .refusal(let text) where RPCErrorCode(parsing: text)?.isLeaderless == true:

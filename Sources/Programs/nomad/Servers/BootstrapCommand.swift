@@ -12,13 +12,22 @@ enum BootstrapCommand {
         + "It changes nothing where a cluster exists.\nNot in HashiCorp's Nomad CLI.", run: run)
   }
 
+  /// How often to ask for the leader, a tenth of a second apart.
+  private static let attemptsMax = 150
+
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
       try client.put("/v1/agent/bootstrap", [])
-      call.console.print("The servers that answer are forming the cluster; 'nomad operator quorum' shows the result")
-      return 0
+      for _ in 0..<attemptsMax {
+        if let leader = try client.get("/v1/status/leader", [("stale", "")]).string, !leader.isEmpty {
+          call.console.print("The cluster has formed, and its leader is \(leader)")
+          return 0
+        }
+        sleepBriefly()
+      }
+      return call.fail("The servers have no leader yet, and keep trying; 'nomad operator quorum' says what they lack")
     } catch {
       return call.fail("Error bootstrapping: \(error.textForServerCommand)")
     }

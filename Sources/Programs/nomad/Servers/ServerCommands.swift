@@ -164,12 +164,12 @@ enum ServerCommands {
     }
     return call.attempt("Error force-leaving server \(name)") {
       try client.put("/v1/agent/force-leave", query)
-      if let members { report(name, members, call) }
+      if let members { report(name, members, client, call) }
       return 0
     }
   }
 
-  private static func report(_ name: String, _ members: [MemberView], _ call: Invocation) {
+  private static func report(_ name: String, _ members: [MemberView], _ client: APIClient, _ call: Invocation) {
     guard let member = member(name, of: members) else {
       return call.console.error("No server has the name, ID or address \"\(name)\"; nothing was done")
     }
@@ -182,7 +182,22 @@ enum ServerCommands {
       call.console.print("\(known) had already left" + (call.flags.bool(.prune) ? "; removed from the list" : ""))
     case let status:
       let end = call.flags.bool(.prune) ? "removed from the list" : "marked as left"
-      call.console.print("\(known) (\(status)) was \(end); the leader removes it from Raft")
+      call.console.print("\(known) (\(status)) was \(end); \(raftOutcome(of: member, client))")
+    }
+  }
+
+  /// Waits a few seconds for the leader of the member's region to remove it, and says what was seen.
+  private static func raftOutcome(of member: MemberView, _ client: APIClient) -> String {
+    do throws(ClientError) {
+      for _ in 0..<50 {
+        let path = "/v1/operator/raft/configuration"
+        let peers = try client.get(path, [("region", member.tags.region)]).as(RaftConfigurationView.self).servers
+        guard peers.contains(where: { $0.id == member.tags.id }) else { return "it is out of Raft" }
+        sleepBriefly()
+      }
+      return "it is still in Raft, where 'nomad operator raft list-peers' shows it"
+    } catch {
+      return "whether it is still in Raft is not known: \(error.text)"
     }
   }
 

@@ -162,6 +162,7 @@ extension ServerCore {
       effects.log.logRateLimited(
         .warn, "nomad.rpc", "no path found to region",
         ["region": String(name.prefix(128)), "known": region.directory.regions.joined(separator: ",")], at: now.instant)
+      if request.method == .nodeRegister { recordTurnedAway(request.caller, .otherRegion, &effects) }
       return fail(request.caller, noPathText(to: name), &effects)
     }
     forward(request, to: servers[effects.random.below(servers.count)].address, region: name, &effects)

@@ -26,6 +26,8 @@ enum OverviewReads {
     let size = state.nodeCount + counts.jobs + counts.evaluations + counts.allocations
     let servers = core.region.directory.local.filter { !$0.expiries.isEmpty && $0.status != .left }
     let backups = core.backupReports.overview(alive: core.region.directory.localAlive, at: core.now)
+    let turnedAway =
+      query.caller.rights.allows(.read, on: .node) ? core.turnedAwayClients.notes(at: core.now.instant) : []
     // A diagnostic scan decodes parts of many records, so it moves off the event loop at a smaller size than a list
     // does.
     var reading = PreparedRead(lacksState ? nil : .everything, index: max(1, state.lastIndex), isLong: size > 200) {
@@ -34,6 +36,7 @@ enum OverviewReads {
       if lacksState, query.caller.identity != .unchecked { overview.grants.identity = "unknown" }
       if cluster.state != .ready { overview.asOf = lastContact?.unixMilliseconds ?? overview.changedAt }
       overview.add(backups)
+      overview.notes += turnedAway
       return EncodedFields(reply: .overview, overview)
     }
     reading.prefersLeader = !core.replica.hasCaughtUp && !core.region.raft.hasCaughtUp
