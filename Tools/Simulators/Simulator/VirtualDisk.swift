@@ -160,6 +160,9 @@ final class VirtualDisk: LogReader {
     return gossipBytes > Self.gossipCompactionBytes
   }
 
+  /// Plants a bug: the snapshot keeps only Serf's own lines, which do not remember a member that has failed.
+  func forgetFailedMembers() { compactGossip(gossipLines.filter { !$0.hasPrefix("member: ") }) }
+
   func compactGossip(_ lines: [String]) {
     gossipLines = lines
     gossipLinesSafe = lines.count
