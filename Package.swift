@@ -264,7 +264,7 @@ for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 }
 
-// A release has no planted bugs (Base/PlantedBugs.swift), unless the nightly search for them asks for them.
+// A release has no planted bugs (Base/PlantedBugs.swift), unless `make sim-flaws` asks for them.
 let plantedBugs: BuildSettingCondition? =
   Context.environment["NOMADD_PLANTED_BUGS"] == "1" ? nil : .when(configuration: .debug)
 for target in package.targets where target.name == "Base" {

@@ -18,7 +18,7 @@ NOMADD_JOB_FILES=$corpus/jobs make --silent test SCRATCH="$2" \
   FILTER='JobFileTests|JobRulesTests|RecordedDecisionTests|TemplatesTests|RecordedCommandTests' |
   sed -n 's/^conformance: //p; /✘/p' | sort | tee -a "$log" || status=1
 for replay in api metrics tasks; do
-  FULL=1 pytest-3 -qs Tests/Clusters/peers/conformance/$replay.py -k 'not podman' --corpus "$corpus" --bin "$2/dist" |
+  pytest-3 -qs Tests/Clusters/peers/conformance/$replay.py -k 'not podman' --corpus "$corpus" --bin "$2/dist" |
     tee -a "$log" || status=1
 done
 echo

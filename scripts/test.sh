@@ -4,6 +4,8 @@
 # Each suite gets a process of its own, which runs one test at a time, and a few suites run side by side. If all tests
 # start at once, as under `swift test`, none ends for minutes and each seems to take as long as all. This prints the
 # closing line of each suite, and its failures whole. The rest is in BUILD/test-logs.
+#
+# With NOMADD_SLICE from 1 to 6, only every sixth of the stories and of the searches runs. Other slow tests always do.
 set -euo pipefail
 
 build=$1 kind=$2
@@ -11,6 +13,13 @@ logs=$build/test-logs/$kind
 program=("$build/debug/nomaddPackageTests.xctest" --testing-library swift-testing)
 export NO_COLOR=1
 mapfile -t slow < <(grep -v '^#' "$(dirname "$0")/../Tests/slow.txt")
+
+if [[ $kind = slow && -n ${NOMADD_SLICE:-} ]]; then
+  stories=$("${program[@]}" --list-tests | grep '^SimulationTests\.' | LC_ALL=C sort)
+  # A search is a line that names one test.
+  mapfile -t slow < <(printf '%s\n' "$stories" "${slow[@]}" | grep -v -x 'SimulationTests\.' |
+    awk -v slice="$NOMADD_SLICE" '!/\// || turn++ % 6 + 1 == slice')
+fi
 
 run_suite() {
   local suite=$1 log=$logs/$1.log selection=() prefix
@@ -42,7 +51,6 @@ else
   suites=$("${program[@]}" --list-tests | cut -d . -f 1 | sort | uniq -c | sort -rn | awk '{ print $2 }')
 fi
 for suite in $suites; do
-  [[ $kind = quick || " ${NOMADD_WITHOUT:-} " != *" ${suite%Tests} "* ]] || continue
   # Tests often wait, so there are more processes than cores.
   while (($(jobs -rp | wc -l) >= $(nproc) + 2)); do wait -n; done
   run_suite "$suite" &

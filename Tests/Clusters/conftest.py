@@ -5,8 +5,10 @@ runs that one test. So no test cleans up, and scenarios that share a cluster are
 """
 import concurrent.futures
 import json
+import math
 import os
 import pathlib
+import resource
 import shutil
 import subprocess
 import time
@@ -14,9 +16,9 @@ import types
 
 import pytest
 
-from harness import FULL, host, peers, sandbox, steps
+from harness import host, peers, sandbox, steps, turns
 
-CORPUS = os.environ.get("CORPUS", str(sandbox.ROOT.parent / "shared/corpus"))
+CORPUS = os.environ.get("CORPUS") or None
 # The options that tests can read from the fixture `options`.
 OPTIONS = {
     "bin": dict(type=os.path.abspath, default=str(sandbox.ROOT / ".build/dist"), help="the directory of our programs"),
@@ -41,6 +43,10 @@ collect_ignore = ["data/csi/plugin.py"]
 def pytest_addoption(parser):
     group = parser.getgroup("nomadd")
     group.addoption("--jobs", type=int, default=4, help="how many tests run side by side; with -s only one")
+    group.addoption("--slice", type=int, choices=range(1, turns.SLICES + 1), help="only the core and this slice")
+    group.addoption("--last-start", type=float, default=math.inf, metavar="SECONDS",
+                    help="after this time, start only tests of the core, and report the others as left out")
+    group.addoption("--shuffle", default="", metavar="TEXT", help="decides the order of the short tests")
     group.addoption("--keep", action="store_true", help="also keep the logs of tests that pass")
     for name, details in OPTIONS.items():
         group.addoption(f"--{name}", **details)
@@ -69,22 +75,23 @@ def pytest_generate_tests(metafunc):
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config, items):
-    def rarity(item):
-        return 2 if item.get_closest_marker("manual") else 1 if item.get_closest_marker("nightly") and not FULL else 0
-
     # By its name, because pytest 7 finds no test of an __init__.py by its ID.
     if sandbox.HOME:
         items[:] = [item for item in items if item.name == config.option.test]
-    least = min(map(rarity, items), default=0)
-    config.hook.pytest_deselected(items=[item for item in items if rarity(item) > least])
-    items[:] = sorted((item for item in items if rarity(item) == least),
-                      key=lambda item: -item.get_closest_marker("lasts", pytest.mark.lasts(0)).args[0])
+    chosen = [item for item in items if not turns.has(item, "manual")] or items
+    if config.option.slice:
+        chosen = turns.in_slice(chosen, config.option.slice)
+    config.hook.pytest_deselected(items=[item for item in items if item not in chosen])
+    items[:] = turns.in_order(chosen, config.option.shuffle)
 
 
 # Outside the sandboxes.
 
 def run_in_sandbox(item, running, played):
-    """Returns the outcome and its explanation. `running` gets the process, and `played` the records of its steps."""
+    """Returns the outcome and its explanation. `running` gets the process, and `played` the records of its steps.
+
+    The test gets the property `processor`, in seconds.
+    """
     option = item.config.option
     if os.geteuid() and (item.get_closest_marker("root") or item.get_closest_marker("docker")):
         return "skipped", "it needs root"
@@ -97,7 +104,7 @@ def run_in_sandbox(item, running, played):
     except subprocess.CalledProcessError as error:
         return "skipped" if error.returncode == peers.UNAVAILABLE else "failed", error.stderr.strip()
 
-    limit = None if item.get_closest_marker("manual") else 3600 if FULL else 1500
+    limit = None if item.get_closest_marker("manual") else max(1500, 180 * turns.minutes(item))
     # Debian's Python is the one that has Selenium. Shortly before the limit, it prints where each thread is.
     words = ["/usr/bin/python3", "-um", "pytest", "-qqs", "-rN", item.path,
              "-o", f"faulthandler_timeout={limit - 30 if limit else 0}"]
@@ -113,6 +120,8 @@ def run_in_sandbox(item, running, played):
         output = f"{process.communicate()[0] or ''}\nIt has not ended within {limit} s.\n"
     pathlib.Path(home, "test.log").write_text(f"{item.nodeid}\n{output}")
     played += steps.recorded(home)
+    if (used := pathlib.Path(home, "processor-seconds")).exists():
+        item.user_properties.append(("processor", float(used.read_text() or 0)))
     if process.returncode:
         return "failed", f"{output}The logs are in {home}"
     skip = pathlib.Path(home, "skipped")
@@ -126,7 +135,7 @@ def run_in_sandbox(item, running, played):
 
 def report(item, outcome, details, seconds, step=None):
     """Reports a test, or one of its steps as a test case of its own, which has the property `step`."""
-    suffix, properties = (f" {step}", [("step", step)]) if step else ("", [])
+    suffix, properties = (f" {step}", [("step", step)]) if step else ("", item.user_properties)
     name, location = item.nodeid + suffix, (*item.location[:2], item.location[2] + suffix)
     explanation = {"failed": details, "skipped": (str(item.path), location[1] + 1, details)}.get(outcome)
     item.ihook.pytest_runtest_logstart(nodeid=name, location=location)
@@ -134,6 +143,22 @@ def report(item, outcome, details, seconds, step=None):
                  pytest.TestReport(name, location, {}, "passed", None, "teardown", user_properties=properties)):
         item.ihook.pytest_runtest_logreport(report=each)
     item.ihook.pytest_runtest_logfinish(nodeid=name, location=location)
+
+
+def take_turns(items, start, lanes, last_start):
+    """Starts each test when it has a lane, and yields the results of the futures that `start` returns."""
+    waiting, started = list(items), {}
+    while waiting or started:
+        for item in list(waiting):
+            if turns.is_too_late(item, last_start - time.monotonic()):
+                waiting.remove(item)
+                yield item, [], "skipped", "left out, because the run is late", 0
+            elif turns.fits(item, started.values(), lanes):
+                waiting.remove(item)
+                started[start(item)] = item
+        for future in concurrent.futures.wait(started, return_when=concurrent.futures.FIRST_COMPLETED).done:
+            del started[future]
+            yield future.result()
 
 
 def pytest_runtestloop(session):
@@ -151,10 +176,11 @@ def pytest_runtestloop(session):
             result = "failed", f"Its sandbox could not be made or removed: {error}"
         return item, played, *result, time.monotonic() - start
 
-    pool = concurrent.futures.ThreadPoolExecutor(1 if option.capture == "no" else option.jobs)
+    lanes = 1 if option.capture == "no" else option.jobs
+    pool = concurrent.futures.ThreadPoolExecutor(lanes)
     try:
-        for future in concurrent.futures.as_completed([pool.submit(run, item) for item in session.items]):
-            item, played, *result = future.result()
+        for item, played, *result in take_turns(session.items, lambda item: pool.submit(run, item), lanes,
+                                                time.monotonic() + option.last_start):
             session.testscollected += len(played)
             for step in played:
                 report(item, **step)
@@ -168,7 +194,21 @@ def pytest_runtestloop(session):
     return True
 
 
+def pytest_terminal_summary(terminalreporter):
+    """For .ci/run. What still runs when its sandbox ends is in nobody's account of children."""
+    teardowns = terminalreporter.stats.get("", [])
+    used = sum(dict(getattr(each, "user_properties", [])).get("processor", 0) for each in teardowns)
+    if used:
+        counted = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+        terminalreporter.line(f"Further processor time: {max(0, used - counted):.0f} s")
+
+
 # Inside a sandbox.
+
+def pytest_sessionfinish():
+    if sandbox.HOME:
+        pathlib.Path(sandbox.HOME, "processor-seconds").write_text(f"{sandbox.processor_seconds():.1f}")
+
 
 def pytest_runtest_logreport(report):
     if sandbox.HOME and report.skipped:
@@ -213,6 +253,6 @@ def package(options):
 
 @pytest.fixture
 def corpus(options):
-    if not os.path.exists(f"{options.corpus}/docker.jsonl"):
-        pytest.skip(f"there is no corpus in {options.corpus}; name one with --corpus")
+    if not options.corpus:
+        pytest.skip("name the directory with recordings of Nomad in CORPUS, or with --corpus")
     return pathlib.Path(options.corpus)

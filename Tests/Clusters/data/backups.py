@@ -136,6 +136,6 @@ def full_disk(options):
     server.kill()
 
 
-@marks.each("part", PARTS, [(marks.nomad_at_night, [a_servers_backup_holds_everything_and_is_private])])
+@marks.each("part", PARTS, [(marks.peers("nomad"), [a_servers_backup_holds_everything_and_is_private])])
 def test_backups(options, part):
     part(options)

@@ -398,13 +398,12 @@ def add_route():
         ip address add 10.0.0.1/24 dev out && ip route add default via 10.0.0.2""")
 
 
-@marks.each("subject", [Accidents, AllOfThree], [([marks.lasts(3), marks.nightly], [Single, Client])])
+@marks.each("subject", [Accidents, AllOfThree], [(marks.lasts(3), [Single, Client])])
 def test_damage(options, subject):
     add_route()
     subject(options).run()
 
 
-@marks.nightly
 @marks.lasts(5)
 @marks.each("share", range(4))
 def test_one_of_three(options, share):

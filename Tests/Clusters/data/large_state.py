@@ -69,7 +69,7 @@ def await_allocations(agent, count):
         group["Starting"] for group in agent.ask("job/bench-0/summary?stale")["Summary"].values()), 90)
 
 
-@marks.nightly
+@marks.heavy
 @marks.lasts(5)
 def test_large_state(options):
     nomadd, nomad, home, count = options.nomadd, options.cli, sandbox.HOME, 30_000

@@ -159,9 +159,9 @@ def surviving_clients_are_awaited(site):
     eventually(lambda: expect([each["Status"] for each in server.api("/v1/nodes")], ["initializing"]))
 
 
+@marks.core
 @marks.root
 @marks.docker
-@marks.nightly
 @marks.lasts(4)
 def test_rebuild(options):
     prepare(options.bin)

@@ -4,7 +4,7 @@ import shutil
 from harness import Steps, eventually, expect, expect_in, marks, wait
 from harness.host import JOB, Host, form, printed_tokens, sleepers
 
-SAMPLE, OTHERS = Steps(), Steps()
+CASES = Steps()
 
 
 def run_service(server, name, seconds, group):
@@ -56,25 +56,25 @@ def return_founder(starts):
     cluster.check()
 
 
-@SAMPLE.add
+@CASES.add
 def a_founder_goes_back():
     """A server whose disk is from the time when it was alone takes the state of the cluster that has grown since"""
     return_founder(starts=1)
 
 
-@OTHERS.add
+@CASES.add
 def a_founder_has_the_same_term():
     """Such a server also gives way when it leads in the same term as the leader of the grown cluster"""
     return_founder(starts=2)
 
 
-@OTHERS.add
+@CASES.add
 def a_founder_has_a_later_term():
     """Such a server also gives way when its term is the later one"""
     return_founder(starts=4)
 
 
-@OTHERS.add
+@CASES.add
 def a_founder_leaves_no_majority():
     """Such a server stops leading also when the others cannot elect without it, and its advice works"""
     cluster, second = form(1, 0), Host("second")
@@ -101,7 +101,7 @@ def a_founder_leaves_no_majority():
     founder.ask("nomad var get later")
 
 
-@SAMPLE.add
+@CASES.add
 def a_sticky_disk_returns():
     """A restore that undoes two updates gives the sticky disk back to the allocation of the backup"""
     cluster = form(1, 1)
@@ -119,7 +119,7 @@ def a_sticky_disk_returns():
     expect(rows.exists() and rows.read_text(), "precious")
 
 
-@SAMPLE.add
+@CASES.add
 def replaced_work_is_not_repeated():
     """Batch work that a replacement has completed does not run again when a restore forgets that replacement"""
     cluster = form(1, 1)
@@ -149,7 +149,7 @@ def replaced_work_is_not_repeated():
     eventually(lambda: expect((client.root / "stopped").read_text(), "\n\n\n"))
 
 
-@OTHERS.add
+@CASES.add
 def a_deployment_awaits_its_clients():
     """A deployment in a backup does not fail while the rebuilt cluster waits for its clients"""
     cluster, new = form(1, 1), Host("new")
@@ -167,7 +167,7 @@ def a_deployment_awaits_its_clients():
     expect(sleepers(7001), tasks)
 
 
-@OTHERS.add
+@CASES.add
 def a_slow_clock_ends_no_wait():
     """A cluster that was rebuilt under a slow clock still waits for its clients once the clock is right"""
     cluster, new = form(1, 1), Host("new")
@@ -180,7 +180,7 @@ def a_slow_clock_ends_no_wait():
     expect(new.api(f"'/v1/nodes?index={index}&wait=10s'")[0]["Status"], "initializing")
 
 
-@OTHERS.add
+@CASES.add
 def both_roles_are_confirmed():
     """One `join` brings back the client of a server whose disk is from before its node's secret was replaced"""
     first, both, third = form(1, 0).servers[0], Host("both"), Host("third")
@@ -195,7 +195,7 @@ def both_roles_are_confirmed():
     expect_in(both.join(first.token("server")), "is in the cluster")
 
 
-@OTHERS.add
+@CASES.add
 def a_repeated_rebuild_has_no_quorum():
     """`init --from-backup` fails on a rebuilt region that has lost its majority since, and its advice works"""
     lost, new, other = form(1, 0).servers[0], Host("new"), Host("other")
@@ -215,7 +215,7 @@ def a_repeated_rebuild_has_no_quorum():
     expect_in(new.run(command), "is back")
 
 
-@OTHERS.add
+@CASES.add
 def another_region_follows_a_recovery():
     """A further region admits no third one, and sends nothing to the servers that a recovery of the first gave up"""
     cluster, west = form(3, 0), Host("west")
@@ -243,7 +243,7 @@ def another_region_follows_a_recovery():
     eventually(lambda: west.run("for _ in $(seq 12); do nomad var get -region global recovered; done"), 30)
 
 
-@OTHERS.add
+@CASES.add
 def a_region_is_rebuilt_in_place():
     """A further region comes back at once under its name and address, and each `--federate-with` can be repeated"""
     first, west = form(1, 0).servers[0], Host("west")
@@ -261,7 +261,7 @@ def a_region_is_rebuilt_in_place():
     expect_in(first.run("nomadd init --from-backup backup.tar"), "copied their ACLs from this one: west")
 
 
-@SAMPLE.add
+@CASES.add
 def a_deleted_global_token_stays_deleted():
     """Neither a restore nor a rebuild of a further region brings back a token that the first region has deleted"""
     first, west = form(1, 0).servers[0], Host("west")
@@ -285,7 +285,7 @@ def a_deleted_global_token_stays_deleted():
     west.run(use, 1)
 
 
-@OTHERS.add
+@CASES.add
 def a_stopped_server_is_mended():
     """`init` on a stopped server replaces an altered management token, and says that its options are lost"""
     server = form(1, 0).servers[0]
@@ -299,7 +299,7 @@ def a_stopped_server_is_mended():
     expect_in(server.run("timeout 20 nomadd --config /etc/nomadd.d", 1), "nomadd rebuild")
 
 
-@OTHERS.add
+@CASES.add
 def a_shut_out_server_is_told():
     """`init` fails on a server that has missed `rotate-ca`, and its advice works"""
     cluster = form(3, 0)
@@ -312,7 +312,7 @@ def a_shut_out_server_is_told():
     cluster.check()
 
 
-@SAMPLE.add
+@CASES.add
 def a_foreign_backup_is_refused():
     """A cluster with jobs takes another one's backup only by force, and its own also after a recovery"""
     cluster, stranger = form(1, 1), Host("stranger")
@@ -332,7 +332,7 @@ def a_foreign_backup_is_refused():
     server.run(f"nomad var get kept && {restore} -force backup.tar")
 
 
-@OTHERS.add
+@CASES.add
 def a_filling_disk_is_announced():
     """Every server says when the disk of one is nearly full, until it has room again"""
     first, small = form(1, 0).servers[0], Host("small")
@@ -344,7 +344,7 @@ def a_filling_disk_is_announced():
     eventually(lambda: expect(verdict in first.run("nomad status"), False))
 
 
-@OTHERS.add
+@CASES.add
 def a_recovery_is_withdrawn():
     """One `join` brings back a server on which a recovery was prepared although the majority runs"""
     cluster = form(3, 0)
@@ -356,7 +356,7 @@ def a_recovery_is_withdrawn():
     cluster.check()
 
 
-@SAMPLE.add
+@CASES.add
 def a_server_is_lost_during_a_rotation():
     """A repeated `rotate-ca` does not keep a key that a server has which was removed meanwhile"""
     first, _, lost = form(3, 0).servers
@@ -371,7 +371,7 @@ def a_server_is_lost_during_a_rotation():
     expect(first.run(key) == lost.run(key), False)
 
 
-@OTHERS.add
+@CASES.add
 def a_resumed_rotation_ends_what_came_between_its_runs():
     """A token, a server and a client of the interrupted run's CA are refused after a repeated `rotate-ca`"""
     first, second = form(2, 0).servers
@@ -396,7 +396,7 @@ def a_resumed_rotation_ends_what_came_between_its_runs():
     first.ask("nomad var put -force after rotation=true")
 
 
-@OTHERS.add
+@CASES.add
 def a_rotation_began_under_a_wrong_clock():
     """A `rotate-ca` that has failed for its clock succeeds once that is right"""
     cluster = form(1, 1)
@@ -408,6 +408,6 @@ def a_rotation_began_under_a_wrong_clock():
 
 @marks.root
 @marks.lasts(1)
-@marks.each("case", SAMPLE, [(marks.nightly, OTHERS)])
+@marks.each("case", CASES)
 def test_rollback(package, case):
     case()

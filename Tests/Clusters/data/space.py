@@ -122,7 +122,6 @@ def a_server_works_on_a_full_disk_and_copies_can_be_deleted(site):
 
 
 @marks.docker
-@marks.nightly
 @marks.lasts(2)
 def test_space(package):
     site = Site()
@@ -131,7 +130,6 @@ def test_space(package):
 
 
 @marks.docker
-@marks.nightly
 def test_the_end_of_memory_spares_the_task_within_its_reservation(package):
     """A limit on the cgroup of all containers stands for the host's memory. Each `dd` holds its block."""
     def hold(megabytes):

@@ -23,8 +23,7 @@ SLOW_JOB = """job "slow" {
 }
 """
 
-SAMPLE = Steps()
-OTHERS = Steps()
+CASES = Steps()
 
 
 def with_uplink(name, *addresses):
@@ -54,7 +53,7 @@ def invite(server):
     return re.search(r"ni1\.\S+", server.ask("nomad acl invite -policy viewer ada"))[0]
 
 
-@SAMPLE.add
+@CASES.add
 def two_networks():
     """Hosts in the layouts of Vagrant and DigitalOcean form a cluster without flags, and follow a new lease"""
     first, second = with_uplink("first", "10.0.2.15"), with_uplink("second", "10.0.2.15")
@@ -71,7 +70,7 @@ def two_networks():
     expect(task_address(first), client.address)
 
 
-@OTHERS.add
+@CASES.add
 def a_late_interface():
     """A server that starts before its network has an address moves there"""
     server = with_uplink("server", "10.0.2.15")
@@ -83,7 +82,7 @@ def a_late_interface():
     server.await_cluster([server], [server])
 
 
-@OTHERS.add
+@CASES.add
 def a_wrong_guess():
     """`join` refuses a first server that advertises the wrong address, and its remedy works"""
     first, second = with_uplink("first", "10.7.0.1"), with_uplink("second", "10.7.0.1")
@@ -95,7 +94,7 @@ def a_wrong_guess():
     first.await_cluster([first, second])
 
 
-@OTHERS.add
+@CASES.add
 def behind_nat():
     """Behind NAT a client joins, and a server is refused"""
     server, machine = form(1, 0).servers[0], Host("machine")
@@ -106,7 +105,7 @@ def behind_nat():
     expect_in(machine.join(server.token("client")), "Joined as a client")
 
 
-@OTHERS.add
+@CASES.add
 def a_forwarded_port():
     """A server that cannot reach the public address that it advertises runs tasks, and admits other hosts"""
     server, client = Host("server"), Host("client")
@@ -117,7 +116,7 @@ def a_forwarded_port():
     expect_in(client.join(server.token("client")), "Joined as a client")
 
 
-@OTHERS.add
+@CASES.add
 def the_only_server_moves():
     """A client learns the new address of its only server from the tunnel"""
     server, client = Host("server"), Host("client")
@@ -129,7 +128,7 @@ def the_only_server_moves():
     server.run_job("after", 4242, 2)
 
 
-@OTHERS.add
+@CASES.add
 def joined_means_reached():
     """Before the first quorum too, a server that the others cannot dial has not joined"""
     first, second = Host("first"), Host("second")
@@ -142,7 +141,7 @@ def joined_means_reached():
     second.join(token)
 
 
-@SAMPLE.add
+@CASES.add
 def a_public_address():
     """A public address before the private one gets no task, and shows strangers no metrics"""
     server, stranger = Host("server"), Host("stranger")
@@ -160,7 +159,7 @@ def a_public_address():
     expect((metrics(server.address), metrics("198.51.100.1", secret)), ("200", "200"))
 
 
-@SAMPLE.add
+@CASES.add
 def three_become_one():
     """Servers that leave end their tasks and stay out, and the last one misses nobody"""
     first, second, last = hosts = [Host(name) for name in ("first", "second", "last")]
@@ -186,7 +185,7 @@ def three_become_one():
     eventually(lambda: expect(last.voters(), [second.address, last.address]))
 
 
-@OTHERS.add
+@CASES.add
 def an_invitation_outlives_its_server():
     """An accepted invitation learns of new servers, and says when a new CA has ended it"""
     first, second, laptop = Host("first"), Host("second"), Host("laptop")
@@ -206,7 +205,7 @@ def an_invitation_outlives_its_server():
     expect_in(laptop.run("nomad job status", 1), "Ask for a new one")
 
 
-@SAMPLE.add
+@CASES.add
 def a_limited_drain():
     """A drain outlasts tasks that its token may not read"""
     server = Host("server")
@@ -224,7 +223,7 @@ def a_limited_drain():
     expect_in(server.run("nomad status", 1, user="nobody"), "sudo")
 
 
-@OTHERS.add
+@CASES.add
 def a_leader_restarts():
     """A former leader is not called missing once it is back"""
     servers = form(3, 0).servers
@@ -238,7 +237,7 @@ def a_leader_restarts():
     eventually(lambda: expect([cluster_problems(each) for each in others], [[], []]), 6)
 
 
-@OTHERS.add
+@CASES.add
 def a_region_comes_and_goes():
     """A new region takes commands at once, and is missed when it is down"""
     first, west = form(1, 0).servers[0], Host("west")
@@ -249,6 +248,6 @@ def a_region_comes_and_goes():
 
 @marks.root
 @marks.lasts(1)
-@marks.each("case", SAMPLE, [(marks.nightly, OTHERS)])
+@marks.each("case", CASES)
 def test_changing(package, case):
     case()

@@ -134,7 +134,6 @@ def test_stand_ins(options):
     in_turn(STEPS, f"{options.bin}/nomadd", Clouds())
 
 
-@pytest.mark.nightly
 @pytest.mark.root
 @pytest.mark.peers("nomad")
 def test_nomad_accepts_the_stand_ins(options):

@@ -413,6 +413,7 @@ def report(text):
     print(f"{time.monotonic() - START:4.0f} s  {text}")
 
 
+@marks.core
 @marks.lasts(2)
 def test_joining(options):
     global PROGRAMS

@@ -8,8 +8,7 @@ import time
 from harness import Steps, eventually, expect, expect_in, marks, wait
 from harness.host import JOB, Host, form, printed_tokens, sleepers
 
-SAMPLE = Steps()
-OTHERS = Steps()
+CASES = Steps()
 
 
 def kill_at_every_write(host, prepare, verify):
@@ -29,7 +28,7 @@ def kill_at_every_write(host, prepare, verify):
         verify(output + host.run(command))
 
 
-@SAMPLE.add
+@CASES.add
 def joins_are_killed():
     """`join` is killed at every write on a new client, and the token of one use still admits it"""
     server, machine = form(1, 0).servers[0], Host("machine")
@@ -46,7 +45,7 @@ def joins_are_killed():
     kill_at_every_write(machine, as_client, is_newest_node)
 
 
-@OTHERS.add
+@CASES.add
 def a_moving_server_is_killed():
     """`join` is killed at every write on a server of another cluster, and loses none of that one's data"""
     server, machine = form(1, 0).servers[0], Host("machine")
@@ -73,7 +72,7 @@ def a_moving_server_is_killed():
     kill_at_every_write(machine, as_server, has_moved)
 
 
-@OTHERS.add
+@CASES.add
 def inits_are_killed():
     """`init` is killed at every write, with and without a backup, and every token that it then prints works"""
     lost, machine, joiner = form(1, 0).servers[0], Host("machine"), Host("joiner")
@@ -99,7 +98,7 @@ def kill_before_writing(host, path, command):
     host.run(f"strace -o /dev/null -P {path}.tmp -e trace=fsync -e inject=fsync:signal=KILL {command}", 137)
 
 
-@SAMPLE.add
+@CASES.add
 def a_restore_is_unfinished():
     """Nothing runs a backup's state under another CA after `init --from-backup` was killed"""
     lost, new = form(1, 0).servers[0], Host("new")
@@ -120,7 +119,7 @@ def a_restore_is_unfinished():
     new.run(f"{restore} && nomad var get kept")
 
 
-@OTHERS.add
+@CASES.add
 def copies_get_their_own_keys():
     """`join` replaces the key of a copy that has become a new node before, or whose first `join` was killed"""
     server, client = form(1, 0).servers[0], Host("client")
@@ -149,7 +148,7 @@ def copies_get_their_own_keys():
     expect(len({(host.config / key).read_text() for host in (server, second, client, booted, cleared)}), 5)
 
 
-@OTHERS.add
+@CASES.add
 def settings_that_cannot_work():
     """A pipe among the settings is refused, and so is a `data_dir` in whose place the unit would begin without state"""
     host, start = Host("host"), "systemctl start nomadd"
@@ -165,7 +164,7 @@ def settings_that_cannot_work():
         expect_in(host.run(f"timeout 20 nomadd {command}", 1), "options.hcl is a pipe")
 
 
-@OTHERS.add
+@CASES.add
 def servers_return():
     """A server that was removed, renamed and moved, damaged or copied comes back by one `join`"""
     cluster = form()
@@ -207,7 +206,7 @@ def servers_return():
     cluster.check()
 
 
-@OTHERS.add
+@CASES.add
 def all_servers_move():
     """Servers that have all moved say that they have no quorum, and the advice brings them together"""
     cluster = form(3, 0)
@@ -223,7 +222,7 @@ def all_servers_move():
     cluster.check()
 
 
-@OTHERS.add
+@CASES.add
 def clients_change():
     """A running client becomes a server with its tasks, and leaves them for another cluster only when told to"""
     cluster, other = form(1, 2), form(1, 0, "--region other")
@@ -243,7 +242,7 @@ def clients_change():
     expect_in(leaver.run(f"nomadd join {token}", 1), "no server confirms")
 
 
-@OTHERS.add
+@CASES.add
 def a_blocked_server():
     """`join` does not end with 0 while a firewall keeps the server out"""
     server, machine = form(1, 0).servers[0], Host("machine")
@@ -256,7 +255,7 @@ def a_blocked_server():
     server.await_cluster([server, machine])
 
 
-@OTHERS.add
+@CASES.add
 def the_data_is_lost():
     """`init` with the CA's key alone begins with one server, whatever was configured; its region can be mended"""
     cluster = form(options="--region eu")
@@ -287,7 +286,7 @@ def the_data_is_lost():
     cluster.check()
 
 
-@SAMPLE.add
+@CASES.add
 def wrong_clocks():
     """`init` refuses a clock that was never set, and does not report success with a CA that nobody can trust"""
     server, client = Host("server"), Host("client")
@@ -306,7 +305,7 @@ def wrong_clocks():
     wait("the task", lambda: sleepers(200000) == tasks)
 
 
-@OTHERS.add
+@CASES.add
 def a_restore_is_repeated():
     """Nodes of a backup get no work until they are back, and `init --from-backup` again keeps the keys of today"""
     cluster, new = form(1, 2), Host("new")
@@ -346,7 +345,7 @@ def a_restore_is_repeated():
     new.run("nomadd init && nomad acl token list")
 
 
-@OTHERS.add
+@CASES.add
 def regions_are_connected_again():
     """A region that has lost its replication token, its servers or the CA says so, and `--federate-with` mends it"""
     home, west = form(1, 0).servers[0], Host("west")
@@ -417,7 +416,7 @@ def regions_are_connected_again():
     new.run("nomad acl token create -type management -global")
 
 
-@OTHERS.add
+@CASES.add
 def clients_are_copied_or_damaged():
     """`join` makes a copied client a node with a key of its own, and a damaged `secure.hcl` opens no agent"""
     cluster = form(1, 1)
@@ -451,7 +450,7 @@ def clients_are_copied_or_damaged():
     expect_in(copy.run(f"nomadd join {server.token('client')}", 1), "must not keep the CA's key")
 
 
-@OTHERS.add
+@CASES.add
 def a_server_is_not_what_the_others_think():
     """`join` looks at the server itself: its cluster, its certificate's signature, and whether the leader reaches it"""
     cluster = form(3, 0)
@@ -487,7 +486,7 @@ def a_server_is_not_what_the_others_think():
     cluster.check()
 
 
-@SAMPLE.add
+@CASES.add
 def a_single_machine_is_copied():
     """The copy of a server that is also the only client does not start, and `join` makes it a machine of its own"""
     original, copy = Host("original"), Host("copy")
@@ -509,7 +508,7 @@ def a_single_machine_is_copied():
     original.await_cluster([original, copy], [original, copy])
 
 
-@OTHERS.add
+@CASES.add
 def the_original_returns():
     """The copy of a single server that was off says what it is once that one is back, and `join` mends it"""
     original, copy = Host("original"), Host("copy")
@@ -533,7 +532,7 @@ def the_original_returns():
     expect(verdict in copy.attempt("nomad status")[1], False)
 
 
-@OTHERS.add
+@CASES.add
 def a_displaced_server_returns():
     """A server whose copy has taken its place is named on both sides, until `join` makes it a server of its own"""
     cluster = form(3, 0)
@@ -553,7 +552,7 @@ def a_displaced_server_returns():
     wait("the end of the verdict", lambda: verdict not in first.run("nomad status"))
 
 
-@OTHERS.add
+@CASES.add
 def a_gossip_key_is_altered():
     """`join` mends the gossip key of a running server that the others still count as alive, whoever's token it has"""
     cluster = form(3, 0)
@@ -572,7 +571,7 @@ def a_gossip_key_is_altered():
         cluster.check()
 
 
-@OTHERS.add
+@CASES.add
 def an_old_image_is_started():
     """An image from before `rotate-ca` does not start beside its original, and a client's old disk needs one `join`"""
     cluster, image = form(1, 1), Host("image")
@@ -598,7 +597,7 @@ def an_old_image_is_started():
     expect_in(client.join(server.token("client")), "becomes a new node")
 
 
-@OTHERS.add
+@CASES.add
 def the_lost_servers_return():
     """Two servers of five are recovered; the three lost ones start again, and get neither them nor the client"""
     cluster = form(5, 1)
@@ -629,7 +628,7 @@ def the_lost_servers_return():
         eventually(lambda: expect(server.api("/v1/var/theirs")["Items"], {"value": "acknowledged"}))
 
 
-@OTHERS.add
+@CASES.add
 def a_cluster_is_recovered_twice():
     """A recovery makes up for no periodic launch, and a client that has missed the first of two knows the later one"""
     cluster = form(3, 1)
@@ -676,7 +675,7 @@ def a_cluster_is_recovered_twice():
     cluster.check()
 
 
-@SAMPLE.add
+@CASES.add
 def a_majority_was_only_cut_off():
     """A server that is recovered alone leaves the writes of a majority as they are, and `join` brings it back"""
     cluster = form(3, 0)
@@ -694,7 +693,7 @@ def a_majority_was_only_cut_off():
     expect(third.api("/v1/var/later")["Items"], {"value": "acknowledged"})
 
 
-@OTHERS.add
+@CASES.add
 def an_abandoned_backup():
     """A backup of servers that a recovery has given up does not replace what was written since, whatever its index"""
     kept, lost, third = form(3, 0).servers
@@ -716,7 +715,7 @@ def an_abandoned_backup():
     expect(eventually(lambda: kept.api("/v1/var/since"))["Items"], {"value": "recovery"})
 
 
-@OTHERS.add
+@CASES.add
 def a_former_ca_stays_replaced():
     """`init` does not return to the CA that a rotation has replaced, and `--new-ca` keeps the state"""
     cluster = form(1, 1)
@@ -730,7 +729,7 @@ def a_former_ca_stays_replaced():
     cluster.check()
 
 
-@OTHERS.add
+@CASES.add
 def a_rotation_meets_other_changes():
     """A server that joins during a rotation is not shut out, and one that has missed it restores the quorum"""
     cluster = form(1, 0)
@@ -764,6 +763,6 @@ def a_rotation_meets_other_changes():
 
 @marks.root
 @marks.lasts(2)
-@marks.each("case", SAMPLE, [(marks.nightly, OTHERS)])
+@marks.each("case", CASES)
 def test_mending(package, case):
     case()

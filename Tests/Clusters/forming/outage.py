@@ -235,6 +235,7 @@ def in_a_broken_restore(servers):
         eventually(lambda: expect(server.variables(), expected | {"after/restore"}))
 
 
+@marks.core
 @marks.lasts(3)
 def test_outage(options):
     compiler = shutil.which("cc") or "clang"

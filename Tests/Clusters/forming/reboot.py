@@ -180,7 +180,6 @@ def test_the_only_host(options):
 
 
 @marks.root
-@marks.nightly
 @marks.lasts(4)
 @marks.peers("traefik")
 def test_three_hosts_under_load(options):

@@ -10,7 +10,7 @@ import shutil
 from guides import reading
 from guides.reading import section
 from guides.tutorial import world
-from harness import FULL, Steps, acme, eventually, expect, expect_in, in_turn, marks, sandbox
+from harness import Steps, acme, eventually, expect, expect_in, in_turn, marks, sandbox
 from harness.host import Host
 from harness.images import Image, start_docker
 
@@ -37,7 +37,7 @@ pathlib.Path("serving").touch()
 signal.pause()
 """
 STAGING = "staging.example.com"
-STEPS, AT_NIGHT = Steps(), Steps()
+STEPS = Steps()
 
 
 class Site:
@@ -269,7 +269,7 @@ def a_staging_copy_has_its_own_data_until_it_is_removed(site):
     site.serves("three hunter2-b")
 
 
-@AT_NIGHT.add
+@STEPS.add
 def a_crash_is_explained_and_a_secret_is_set(site):
     site.commit("crashing")
     site.play(*section("releases.md", "When a release fails"), 1)
@@ -278,7 +278,7 @@ def a_crash_is_explained_and_a_secret_is_set(site):
     site.serves("three hunter2-d")
 
 
-@AT_NIGHT.add
+@STEPS.add
 def an_image_is_pushed_and_a_job_file_is_deployed(site):
     for heading in ("Use your own images without a registry", "List and delete images"):
         site.play(*section("images.md", heading))
@@ -295,4 +295,4 @@ def an_image_is_pushed_and_a_job_file_is_deployed(site):
 @marks.peers("postgres", "traefik")
 @marks.lasts(6)
 def test_releasing(package, options):
-    in_turn(STEPS + AT_NIGHT * FULL, Site(options))
+    in_turn(STEPS, Site(options))

@@ -206,7 +206,6 @@ def test_remote(options):
 
 
 @marks.root
-@marks.nightly
 def test_a_browser_turns_on_backups_through_ssh(options):
     host.prepare(options.bin)
     site, browser, repository = Site(), Browser(), f"{sandbox.HOME}/repository"

@@ -9,7 +9,6 @@ from guides.recipes import pages
 from harness import Failure, marks, sandbox
 
 
-@marks.nightly
 @marks.lasts(1)
 def test_transcript(options):
     with_agent.start(options.nomadd, "nas1")

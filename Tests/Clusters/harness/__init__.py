@@ -4,11 +4,11 @@ from .agent import Agent, Refusal, fetch, request
 from .certificates import Authority
 from .cluster import Cluster
 from .expectations import Failure, eventually, expect, expect_in, wait
-from .sandbox import FULL, processes, shell
-from .steps import Steps, in_turn, passed, reported, side_by_side, skip_unless
+from .sandbox import processes, shell
+from .steps import Steps, applies_if, in_turn, passed, reported, side_by_side, skip_unless
 
 __all__ = [
-    "FULL", "Agent", "Authority", "Cluster", "Failure", "Refusal", "Steps", "eventually", "expect", "expect_in",
+    "Agent", "Authority", "Cluster", "Failure", "Refusal", "Steps", "applies_if", "eventually", "expect", "expect_in",
     "fetch", "in_turn", "passed", "processes", "reported", "request", "rpc", "sandbox", "shell", "side_by_side",
     "skip_unless", "wait",
 ]

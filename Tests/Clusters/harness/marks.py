@@ -2,12 +2,10 @@
 import pytest
 
 from .peers import ENGINES
-from .sandbox import FULL
 
-docker, lasts, manual, nightly = pytest.mark.docker, pytest.mark.lasts, pytest.mark.manual, pytest.mark.nightly
+core, heavy, measures = pytest.mark.core, pytest.mark.heavy, pytest.mark.measures
+docker, lasts, manual = pytest.mark.docker, pytest.mark.lasts, pytest.mark.manual
 peers, root, rounds = pytest.mark.peers, pytest.mark.root, pytest.mark.rounds
-# For a test that also compares with Nomad if `options.nomad` is there.
-nomad_at_night = peers(*["nomad"] * FULL)
 
 
 def each(name, plain, marked=()):
@@ -16,8 +14,6 @@ def each(name, plain, marked=()):
     return pytest.mark.parametrize(name, [*plain, *further])
 
 
-def engines(*plain, at_night=ENGINES):
-    """Runs a test on these container engines, and with FULL=1 on those `at_night` too."""
-    return pytest.mark.parametrize("engine", [
-        pytest.param(name, marks=[docker, peers(name), *[nightly] * (name not in plain)])
-        for name in ENGINES if name in (*plain, *at_night)])
+def engines(*names):
+    """Runs a test on these container engines, by default on all."""
+    return each("engine", [], [([docker, peers(name)], [name]) for name in names or ENGINES])

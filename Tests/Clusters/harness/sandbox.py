@@ -15,8 +15,6 @@ from .expectations import Failure
 HOME = os.environ.get("NOMADD_SANDBOX")
 # The test's own address, as seen by the machines of `add_machine`.
 ADDRESS = "10.0.0.254"
-# Whether this is the long run, as at night.
-FULL = bool(os.environ.get("FULL"))
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 
 
@@ -89,3 +87,13 @@ def processes():
         with contextlib.suppress(OSError):
             found[int(path.name)] = (path / "cmdline").read_text().replace("\0", " ")
     return found
+
+
+def processor_seconds():
+    """What the processes of the sandbox have used so far, with their children that have ended."""
+    ticks = 0
+    for path in pathlib.Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            # These are utime, stime, cutime and cstime of proc(5). The name before them may hold any bytes.
+            ticks += sum(map(int, path.read_bytes().rpartition(b")")[2].split()[11:15]))
+    return ticks / os.sysconf("SC_CLK_TCK")

@@ -43,6 +43,15 @@ def skip_unless(condition, reason):
         raise Skip(reason)
 
 
+class Inapplicable(Exception):
+    """A step belongs to another variant of its test, such as that for another engine, and is no step of this one."""
+
+
+def applies_if(condition):
+    if not condition:
+        raise Inapplicable
+
+
 def is_chosen(name):
     matches = bool(re.search(only, name))
     (played if matches else left_out).append(name)
@@ -79,6 +88,8 @@ def reported(name):
     start = time.monotonic()
     try:
         yield
+    except Inapplicable:
+        pass
     except Skip as skip:
         record(name, "skipped", str(skip))
     except Exception as error:

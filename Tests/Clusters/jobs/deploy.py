@@ -160,8 +160,8 @@ def data_goes_only_after_its_question(site):
     expect("staging" in site.run("nomad job status; nomad var list"), False)
 
 
+@marks.core
 @marks.docker
-@marks.nightly
 @marks.lasts(3)
 def test_deploy(package):
     in_turn(STEPS, Site())
@@ -250,7 +250,6 @@ def a_job_file_gets_its_build_and_its_volume(site, _):
 
 
 @marks.docker
-@marks.nightly
 @marks.peers("traefik")
 @marks.lasts(6)
 def test_rarer_deploys(package, options):

@@ -161,7 +161,6 @@ def with_canary(options, node):
     expect_in(restart(options, node, "blog", status=1), "Version 2 is not fully deployed")
 
 
-@marks.nightly
 @marks.peers("traefik", "nomad")
 def test_beside_nomad(options):
     """Nomad's own restart loses requests of the same job, and its agents refuse ours by name"""

@@ -158,7 +158,6 @@ def test_rollouts(options):
     in_turn([restarts], server)
 
 
-@marks.nightly
 @marks.docker
 @marks.lasts(1)
 def test_ports_in_other_namespaces(options):

@@ -4,7 +4,6 @@ from harness import eventually, expect, expect_in, marks, sandbox, shell, wait
 from monitoring.page.cluster import NODE, SERVER, agent
 
 
-@marks.nightly
 @marks.peers("moto")
 def test_an_object_is_fetched_with_the_keys_of_the_job(options):
     sandbox.shell(f"ip link add own up type bridge; ip address add {sandbox.ADDRESS}/24 dev own")

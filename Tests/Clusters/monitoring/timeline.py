@@ -137,7 +137,7 @@ def test_timeline(options):
 
 
 @marks.root
-@marks.nightly
+@marks.heavy
 def test_two_days_later(options):
     """A leak, a bad release and a reboot are found in the web UI. With --output, the pages are saved."""
     from monitoring.page.browser import Browser

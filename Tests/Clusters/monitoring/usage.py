@@ -126,7 +126,6 @@ def test_usage(options):
 
 
 @marks.docker
-@marks.nightly
 def test_drivers(options):
     """Each driver's task holds 20 MB and spins, and is then killed at its limit."""
     Engine()

@@ -253,7 +253,6 @@ def test_oidc(options):
     in_turn(STEPS, Site(options))
 
 
-@marks.nightly
 @marks.peers("nomad", "vault")
 def test_oidc_beside_nomad(options):
     """Methods that Nomad has stored work through nomadd, both while Nomad leads and after it has left."""

@@ -105,6 +105,7 @@ def leader_killed(options, cluster):
     expect(cluster.contents(), before)
 
 
+@pytest.mark.measures
 @pytest.mark.root
 @pytest.mark.lasts(2)
 def test_load(options):
@@ -131,6 +132,7 @@ def test_load(options):
     in_turn(STEPS + [no_alert], options, cluster)
 
 
+@pytest.mark.heavy
 @pytest.mark.peers("nomad")
 def test_load_of_nomad(options):
     cluster = Servers(options, [options.nomad, "agent"], count=1, is_favoured=True)

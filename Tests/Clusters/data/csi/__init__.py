@@ -18,14 +18,13 @@ def start_engine(options):
 
 
 @marks.lasts(3)
-@marks.engines("docker", at_night=["podman-4"])
+@marks.engines("docker", "podman-4")
 def test_csi(options):
     site = Site([[options.nomadd]], [[options.nomadd]] * 2, options.cli, start_engine(options))
     site.run_san()
     in_turn(steps.STEPS, site)
 
 
-@marks.nightly
 @marks.docker
 @marks.lasts(12)
 def test_csi_accidents(options):
@@ -36,7 +35,6 @@ def test_csi_accidents(options):
     in_turn(steps.SLOW, site)
 
 
-@marks.nightly
 @marks.docker
 @marks.lasts(8)
 @marks.peers("nomad")
@@ -88,7 +86,7 @@ def move(site, fails=False):
     return seconds
 
 
-@marks.nightly
+@marks.measures
 @marks.docker
 @marks.lasts(6)
 @marks.peers("nomad")

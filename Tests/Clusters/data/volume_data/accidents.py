@@ -179,7 +179,6 @@ def empty_hosts(site):
 
 
 @marks.root
-@marks.nightly
 @marks.peers("moto", "restic")
 @marks.lasts(6)
 def test_accidents(options):

@@ -180,7 +180,6 @@ def no_room(site):
 
 
 @marks.root
-@marks.nightly
 @marks.lasts(4)
 def test_capacity_accidents(options):
     site = start(options)

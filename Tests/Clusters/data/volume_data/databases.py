@@ -69,8 +69,8 @@ def soundness(directory):
     return status == 0, answers == [("ok",), (0,)]
 
 
+@marks.heavy
 @marks.root
-@marks.nightly
 @marks.peers("postgres")
 @marks.lasts(8)
 def test_databases(options):

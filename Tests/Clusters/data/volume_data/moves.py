@@ -135,7 +135,6 @@ def cancel_and_repeat(site):
 
 
 @marks.root
-@marks.nightly
 @marks.lasts(10)
 def test_interrupted_moves(options):
     site = Site(options, 3)

@@ -113,7 +113,6 @@ def notifications(site):
 
 @marks.root
 @marks.docker
-@marks.nightly
 @marks.peers("podman-4", "rclone", "seaweedfs", "sshd")
 @marks.lasts(5)
 def test_repositories(options):

@@ -73,7 +73,6 @@ def killed_between_two_renames(site):
 
 
 @marks.root
-@marks.nightly
 @marks.lasts(3)
 def test_volumes_together(options):
     site = Site(options)
@@ -89,7 +88,6 @@ def test_volumes_together(options):
 
 
 @marks.docker
-@marks.nightly
 @marks.lasts(3)
 def test_images_before_a_move(package):
     one, two = Host("one"), Host("two")

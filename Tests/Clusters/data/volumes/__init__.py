@@ -2,7 +2,7 @@
 
 Every region has three servers with ACLs and two clients. Needs root, runc and busybox-static.
 """
-from harness import FULL, in_turn, marks
+from harness import in_turn, marks
 from . import accidents, steps
 from .region import Region
 
@@ -17,12 +17,12 @@ REGIONS = {
 
 @marks.root
 @marks.lasts(3)
-@marks.nomad_at_night
-@marks.each("name", ["nomadd"], [([marks.nightly, marks.peers("nomad")], list(REGIONS)[1:])])
+@marks.peers("nomad")
+@marks.each("name", REGIONS)
 def test_volumes(options, name):
     region = Region(*REGIONS[name], options.bin, options.nomad)
     chosen = steps.STEPS + (accidents.STEPS if region.is_led_by_us else [])
-    if FULL and name == "nomadd":
+    if name == "nomadd":
         chosen = [accidents.a_plugin_that_hangs_is_killed, *chosen]
     if options.nomad and name != "nomad":
         chosen.append(steps.the_other_program_takes_over)

@@ -1,6 +1,5 @@
 """What nomadd promises beyond Nomad, while one of its servers leads."""
 import concurrent.futures
-import os
 import pathlib
 
 from harness import Refusal, Steps, eventually, expect, expect_in, processes, sandbox, wait
@@ -28,7 +27,7 @@ def at_once(*attempts):
 
 @STEPS.add
 def a_deletion_and_a_placement_never_both_win(region):
-    names = [f"race{number}" for number in range(40 if os.environ.get("FULL") else 8)]
+    names = [f"race{number}" for number in range(40)]
     volumes = [region.create(name, region.clients[0]) for name in names]
     region.ready(*volumes)
     for name, volume in zip(names, volumes):

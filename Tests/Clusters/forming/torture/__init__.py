@@ -6,7 +6,7 @@ never exactly the same. --only names the faults to use, as in `kill,cut`.
 """
 import os
 
-from harness import FULL, Failure, marks, sandbox
+from harness import Failure, marks, sandbox
 
 from . import game
 from .cluster import run
@@ -30,12 +30,12 @@ def play(options, number, is_secure):
           f"recovered after {cluster.healed_after:.1f} s")
 
 
-@marks.rounds(40 if FULL else 2)
+@marks.rounds(40)
 def test_open(options, number):
     play(options, number, is_secure=False)
 
 
-@marks.rounds(8 if FULL else 1)
+@marks.rounds(8)
 def test_secure(options, number):
     """With mutual TLS, HTTPS and ACLs."""
     play(options, number, is_secure=True)

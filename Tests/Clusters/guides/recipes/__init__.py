@@ -8,6 +8,7 @@ from harness import expect, marks
 from . import pages, recover, secure, upgrade
 
 
+@marks.core
 def test_every_block_is_claimed():
     expect([f"{each.place}: {each.text.splitlines()[0]}" for each in pages.unclaimed()], [])
 

@@ -197,6 +197,7 @@ def links(reader, sign_in_link):
     reader.passed("The web UI links to the name that is served, and to no other")
 
 
+@marks.core
 @marks.docker
 @marks.peers("postgres", "bun", "traefik")
 @marks.lasts(5)

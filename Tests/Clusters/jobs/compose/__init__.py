@@ -50,7 +50,6 @@ def compare(host, options, name, port=8080, preparation=""):
 
 
 @marks.docker
-@marks.nightly
 @marks.peers("compose", "redis")
 @marks.lasts(2)
 def test_compose_with_redis(package, options):
@@ -63,7 +62,6 @@ def test_compose_with_redis(package, options):
 
 
 @marks.docker
-@marks.nightly
 @marks.peers("compose", "postgres", "bun", "traefik")
 @marks.lasts(3)
 def test_compose_with_a_build_and_a_migration(package, options):
@@ -75,7 +73,6 @@ def test_compose_with_a_build_and_a_migration(package, options):
 
 
 @marks.docker
-@marks.nightly
 @marks.peers("compose", "postgres", "bun", "traefik")
 @marks.lasts(3)
 def test_compose_behind_traefik(package, options):

@@ -53,7 +53,6 @@ def image_check(host):
 
 
 @marks.docker
-@marks.nightly
 @marks.lasts(2)
 def test_readiness(package, options):
     host = make_host([])
@@ -63,7 +62,6 @@ def test_readiness(package, options):
 
 
 @marks.docker
-@marks.nightly
 def test_two_checkouts_on_one_engine(package):
     """Whoever is told of a success has released their own build"""
     host = make_host([])

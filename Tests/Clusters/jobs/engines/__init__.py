@@ -1,10 +1,10 @@
 """Containers on one real engine, Docker or Podman: output, surroundings, logins, leftovers and every key.
 
-A check for one engine is skipped on the other. Keys, logins and slow repairs need FULL=1 or --only.
+A check for one engine is left out on the other.
 """
 import os
 
-from harness import FULL, expect, in_turn, marks, side_by_side, skip_unless
+from harness import expect, in_turn, marks, side_by_side, skip_unless
 
 from . import (accidents, archives, bridges, confined, direct_output, hosts, keys, leftovers, logins, output,
                releases, surroundings)
@@ -20,17 +20,17 @@ LONG_ALONE = accidents.LONG_ALONE + bridges.LONG_ALONE
 LONG = keys.STEPS + logins.STEPS + direct_output.LONG
 
 
-@marks.lasts(20 if FULL else 8)
-@marks.nomad_at_night
-@marks.engines("docker")
+@marks.lasts(20)
+@marks.peers("nomad")
+@marks.engines()
 def test_engine(options):
-    site, is_long = Site(options), bool(FULL or options.only)
+    site = Site(options)
     print(f"{os.path.basename(options.engine)} {site.engine.version}")
-    side_by_side(SIDE_BY_SIDE + LONG * is_long, site, at_once=4)
-    in_turn(ALONE + LONG_ALONE * is_long + [output.rates] * bool(options.nomad), site)
+    side_by_side(SIDE_BY_SIDE + LONG, site, at_once=4)
+    in_turn(ALONE + LONG_ALONE + [output.rates], site)
 
 
-@marks.engines(at_night=["podman-4", "podman-5"])
+@marks.engines("podman-4", "podman-5")
 def test_podman_with_nftables(options):
     os.environ["PODMAN_FIREWALL"] = "nftables"
     checks = [check for check in ALONE + LONG_ALONE if "reload_of_the_firewall" in check.__name__]
@@ -39,7 +39,7 @@ def test_podman_with_nftables(options):
 
 
 @marks.manual
-@marks.engines("docker", at_night=[])
+@marks.engines("docker")
 def test_downtime_of_a_release(options):
     skip_unless(options.old_bin, "it needs --old-bin with 0.1.0")
     # The other tests' driver, vfs, copies the whole image for each container.

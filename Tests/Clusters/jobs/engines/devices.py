@@ -6,7 +6,7 @@ import shutil
 import signal
 import uuid
 
-from harness import FULL, Steps, eventually, expect, expect_in, in_turn, marks, peers, sandbox, shell, skip_unless, wait
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, peers, sandbox, shell, wait
 
 from .site import Site, container_task, shows
 
@@ -145,7 +145,6 @@ def a_card_is_passed_on_only_when_its_holder_has_ended(site):
 
 @STEPS.add
 def a_task_waits_for_a_card_that_is_gone(site):
-    skip_unless(FULL, "it needs FULL=1")
     site.list_cards(["GPU-aa"])
     site.crash("second")
     site.says("second", "GPU-bb is gone")
@@ -157,7 +156,6 @@ def a_task_waits_for_a_card_that_is_gone(site):
 
 @STEPS.add
 def a_reboot_keeps_the_assignment(site):
-    skip_unless(FULL, "it needs FULL=1")
     for name in ("first", "second"):
         eventually(lambda: expect(site.allocation(name)["TaskStates"]["t"]["State"], "running"), 180)
     site.node.kill()
@@ -213,12 +211,12 @@ def a_card_that_the_engine_would_leave_out_is_unhealthy(site, reason):
     expect_in(site.command("node", "status", site.node_id), reason)
 
 
-@marks.engines("docker", at_night=["podman-5"])
+@marks.engines("docker", "podman-5")
 def test_devices(options):
     in_turn(STEPS, DeviceSite(options, f"exec dockerd --add-runtime cards={sandbox.HOME}/runtime"))
 
 
-@marks.engines(at_night=["docker", "podman-4"])
+@marks.engines("docker", "podman-4")
 def test_engine_without_a_way_to_cards(options):
     site = DeviceSite(options, "exec dockerd")
     a_card_that_the_engine_would_leave_out_is_unhealthy(site, "Podman 5.4" if site.engine.is_podman else "nvidia-ctk")
@@ -226,7 +224,7 @@ def test_engine_without_a_way_to_cards(options):
 
 
 @marks.peers("docker-26")
-@marks.engines(at_night=["docker"])
+@marks.engines("docker")
 def test_docker_with_cdi(options):
     root = peers.path("docker-26")
     write(f"{sandbox.HOME}/daemon.json", '{"features": {"cdi": true}}')

@@ -334,7 +334,7 @@ def an_image_is_loaded_from_an_archive(site):
 def keys_of_the_podman_driver(site):
     if not site.engine.is_podman:
         expect("podman" in site.agent().ask("nodes")[0]["Drivers"], False)
-    site.needs_podman()
+        return
     expect_in(site.refusal(driver="podman", tmpfs=["/scratch:size=1m"]), "tmpfs takes paths without options")
     is_unified = os.path.exists("/sys/fs/cgroup/cgroup.controllers")
     description = probe(site, [

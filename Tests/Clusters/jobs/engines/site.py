@@ -4,14 +4,14 @@ import itertools
 import pathlib
 import threading
 
-from harness import FULL, Failure, sandbox, shell, skip_unless, wait
+from harness import Failure, applies_if, sandbox, shell, wait
 from jobs.workloads.machine import Host, Machine
 
 from .registry import Registry
 
 NUMBERS = itertools.count(1)
 # The length of a long output.
-LINES = 1_000_000 if FULL else 200_000
+LINES = 1_000_000
 BRIDGE = {"Networks": [{"Mode": "bridge"}]}
 # Ends a container's script, so that it stays until `Job.finish`.
 HOLD = "touch /alloc/data/held; until [ -e /alloc/data/go ]; do sleep 0.1; done"
@@ -140,10 +140,10 @@ class Site:
         self.all_agents = []
 
     def needs_docker(self):
-        skip_unless(not self.engine.is_podman, "it needs Docker")
+        applies_if(not self.engine.is_podman)
 
     def needs_podman(self):
-        skip_unless(self.engine.is_podman, "it needs Podman")
+        applies_if(self.engine.is_podman)
 
     def agent(self, name="plain"):
         """The agent with those of `PLUGINS`, which starts when it is first asked for."""

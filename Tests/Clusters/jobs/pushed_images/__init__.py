@@ -205,7 +205,6 @@ def test_docker(package):
 
 
 @marks.docker
-@marks.nightly
 @marks.peers("docker-26", "traefik")
 @marks.lasts(8)
 def test_containerd_store_and_three_servers(package):
@@ -229,7 +228,7 @@ class PodmanSite(Site):
         eventually(lambda: self.server.run("docker ps"), 180, 1)
 
 
-@marks.engines(at_night=("podman-4", "podman-5"))
+@marks.engines("podman-4", "podman-5")
 @marks.lasts(3)
 def test_podman_on_one_host(package, options):
     # A host has a home directory of its own, which hides the cache of peers.

@@ -53,8 +53,8 @@ def release(site, text, name, deliver):
     return took
 
 
+@marks.measures
 @marks.docker
-@marks.nightly
 @marks.lasts(6)
 def test_speed_and_memory(package):
     site = Site(routed("first", "second", "third"))

@@ -17,7 +17,7 @@ def test_update_and_kills(options):
 
 
 @marks.lasts(4)
-@marks.engines("docker")
+@marks.engines()
 def test_daily(options):
     daily.run(machine(options), options.cli, is_ours=True)
 

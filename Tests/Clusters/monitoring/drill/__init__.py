@@ -3,7 +3,7 @@ import random
 import re
 import time
 
-from harness import FULL, Failure, eventually, expect, marks, steps
+from harness import Failure, eventually, expect, marks, steps
 from harness.traffic import Traffic
 
 from .rounds import ROUNDS
@@ -13,7 +13,6 @@ from .site import CHECK_INTERVAL, Site
 AIM = 2 * CHECK_INTERVAL + 5
 # The seconds after which a round fails.
 PATIENCE = 120
-SAMPLE = ["database_lacks_table", "secret_is_deleted"]
 ROW = "{:27} {:>9} {:>8} {:>8}  {}"
 
 pytestmark = [marks.docker, marks.peers("traefik", "postgres", "redis")]
@@ -73,9 +72,9 @@ def test_quiet(options):
     print(f"In {seconds} quiet seconds the overview said nothing, and all {traffic.count} requests were answered.")
 
 
-@marks.lasts(15 if FULL else 2)
+@marks.lasts(15)
 def test_drill(options):
-    names = [name for name in (ROUNDS if FULL or options.only else SAMPLE) if steps.is_chosen(name)]
+    names = [name for name in ROUNDS if steps.is_chosen(name)]
     names = random.Random(options.seed).sample(names, len(names))
     site = Site(options, has_engine=any(name.startswith("engine") for name in names))
     site.start()

@@ -34,6 +34,7 @@ def start(options):
     return Browser(), PageCluster(options.nomadd)
 
 
+@marks.heavy
 @marks.lasts(6)
 def test_page(options):
     if options.output:

@@ -1,6 +1,6 @@
 """What people do with a cluster that has no ACLs. Each check looks at the page, and at what the agent then says."""
 
-from harness import FULL, Steps, expect, expect_in, skip_unless, wait
+from harness import Steps, expect, expect_in, wait
 
 from . import looks, proxy
 from .cluster import CRASHES, PORT, job_file, run, running
@@ -476,7 +476,6 @@ def addresses(browser, cluster, folder):
 @CHECKS.add
 def tabs(browser, cluster, folder):
     """With eight more tabs that follow logs, a change still shows at once"""
-    skip_unless(FULL, "it needs FULL=1")
     browser.open(cluster.first)
     browser.script("window.tabs = Array.from({length: 8}, () => open('jobs/web@default/logs', '', 'popup'))")
     wait("the tabs", lambda: browser.script("return tabs.every(tab => tab.document.querySelector('.line'))"))

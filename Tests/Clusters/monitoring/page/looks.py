@@ -1,6 +1,4 @@
 """Every page, in both themes and on a phone: audited, and photographed on request."""
-import os
-
 from .cluster import running
 
 LOOKS = {"light": ("light", 1360, 860), "dark": ("dark", 1360, 860), "phone": ("light", 390, 844)}
@@ -40,14 +38,12 @@ def pages(cluster):
 
 
 def every_page(browser, cluster, folder):
-    is_full = folder or os.environ.get("FULL")
-    for number, (name, path, text) in enumerate(pages(cluster)):
+    for name, path, text in pages(cluster):
         browser.go(path)
         if name == "shell":
             browser.click("Open the shell")
         browser.sees(text, scope="main")
-        # The pages share their parts, so each part still meets both looks.
-        show(browser, name, folder, None if is_full else [("dark", "phone")[number % 2]])
+        show(browser, name, folder)
     browser.go("")
     browser.click("Promote")
     show(browser, "dialog", folder)

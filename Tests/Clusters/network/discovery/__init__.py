@@ -6,7 +6,7 @@ from . import containers, peers, speed
 pytestmark = [marks.docker, marks.peers("consul", "nomad", "prometheus", "traefik"), marks.lasts(1)]
 
 
-@marks.engines("docker", at_night=["podman-4"])
+@marks.engines("docker", "podman-4")
 def test_names(options):
     containers.names(options)
 

@@ -17,7 +17,6 @@ def play(options, *chosen):
             expect(site.pebble.orders, orders)
 
 
-@marks.nightly
 @marks.lasts(7)
 def test_faults(package, options):
     """A renewal, a server outage and the loss of the issuer's host cost no request and no second order."""
@@ -31,13 +30,11 @@ def test_tenants(package, options):
          field.copies)
 
 
-@marks.nightly
 def test_traffic_page(package, options):
     """The web UI shows names, requests and errors. With --output, its pages are saved there."""
     play(options, steps.setup, steps.first_names, traffic.errors, traffic.pages(options.output))
 
 
-@marks.nightly
 def test_field(package, options):
     """Behind another proxy, with a slow visitor, with a firewall between the hosts, and through an update."""
     play(options, field.behind_proxy, field.copies, field.firewall_and_upload, field.update)

@@ -90,7 +90,6 @@ def cut_off(victim, others):
 
 
 @marks.docker
-@marks.nightly
 @marks.peers("traefik")
 @marks.lasts(3)
 @pytest.mark.parametrize("build", ["old", "new"])

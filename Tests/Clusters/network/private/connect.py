@@ -47,7 +47,7 @@ def api(host, callers):
 
 @marks.docker
 @marks.lasts(1)
-@marks.each("count", [1], [(marks.nightly, [2])])
+@marks.each("count", [1, 2])
 def test_connect(package, count):
     """With two hosts, the caller and its destination are apart."""
     host, *others = hosts = routed(*["first", "second"][:count])

@@ -135,7 +135,6 @@ def a_path_that_drops_full_packets_is_reported(site):
 
 
 @marks.docker
-@marks.nightly
 @marks.peers("firewalld")
 @marks.lasts(6)
 def test_firewalls(package, options):

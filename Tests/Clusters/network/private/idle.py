@@ -5,7 +5,7 @@ import re
 import subprocess
 import time
 
-from harness import Steps, eventually, expect, in_turn, marks, sandbox
+from harness import Steps, eventually, expect, in_turn, marks
 
 from . import UFW
 from .site import RANGE, Site, peers, routed
@@ -36,10 +36,10 @@ def programs_started(host, seconds):
 @STEPS.add
 def at_most_six_programs_start_in_a_minute(site):
     def count():
-        started = programs_started(site.hosts[1], 60 if sandbox.FULL else 40)
+        started = programs_started(site.hosts[1], 60)
         print("started:", started)
         # The slow comparison shows that the trace works.
-        expect((started, 1 <= len(started) <= (6 if sandbox.FULL else 4)), (started, True))
+        expect((started, 1 <= len(started) <= 6), (started, True))
 
     # The first count may include what follows the start of the tasks.
     eventually(count, 70)

@@ -66,9 +66,9 @@ def boot(options, token):
     ], stdin=subprocess.DEVNULL, **sandbox.log("guest"))
 
 
+@marks.heavy
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the guest runs this machine's programs")
 @marks.root
-@marks.nightly
 @marks.peers("linux", "qemu")
 @marks.lasts(4)
 def test_kernel(package, options):

@@ -139,7 +139,7 @@ def restarts_of_docker_are_not_blamed_on_the_job(site):
     host.run(f"{inside('db')} touch /local/sick")
     eventually(lambda: expect(host.api("/v1/service/db"), []))
     # The default policy allows two restarts.
-    for _ in range(3 if sandbox.FULL else 1):
+    for _ in range(3):
         stop_dockerd(host)
         start_dockerd(host)
         within(60, "after Docker's start", lambda: (site.check(), site.check_ipv6()))
@@ -189,7 +189,6 @@ def init_says_that_tasks_do_not_get_out_without_ipv4(site):
     expect(note in site.printed, False)
 
 
-@marks.nightly
 @marks.docker
 @marks.lasts(2)
 def test_repairs(package):
@@ -197,7 +196,6 @@ def test_repairs(package):
 
 
 @marks.docker
-@marks.nightly
 @marks.peers("docker-26")
 @marks.lasts(3)
 def test_repairs_with_docker_of_debian_13(package):

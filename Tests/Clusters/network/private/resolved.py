@@ -80,7 +80,6 @@ def the_settings_of_the_guide_give_the_host_names_and_make_no_loop(host):
 
 
 @marks.root
-@marks.nightly
 @marks.peers("resolved")
 def test_resolved(package, options):
     home, outside = pathlib.Path(sandbox.HOME), Host("outside")

@@ -146,7 +146,6 @@ def a_node_without_its_bridge_takes_no_work(site):
 
 
 @marks.docker
-@marks.nightly
 @marks.peers("docker-26")
 @marks.lasts(6)
 def test_docker_of_debian_13(package):
@@ -156,7 +155,7 @@ def test_docker_of_debian_13(package):
     in_turn(ON_DOCKER, site)
 
 
-@marks.engines(at_night=("podman-4", "podman-5"))
+@marks.engines("podman-4", "podman-5")
 @marks.lasts(3)
 def test_podman(package, options):
     in_turn(ON_PODMAN, PodmanSite(options.engine))

@@ -14,7 +14,7 @@ PARTS = {
     "acl-answers": access_answers.run, "acl-regions": access.regions,
     "acl-change-over": access.run, "acl-change-over-snapshots": access.with_snapshots,
 }
-AT_NIGHT = ["their-clients", "our-clients", "change-over"]
+AUTOMATIC = ["mixed", "their-clients", "our-clients", "change-over"]
 
 pytestmark = [marks.root, marks.peers("nomad"), marks.lasts(2)]
 
@@ -25,12 +25,11 @@ def play(site):
     expect(all(site.results), True)
 
 
-@marks.each("part", ["mixed"], [(marks.nightly, AT_NIGHT), (marks.manual, sorted(PARTS.keys() - {"mixed", *AT_NIGHT}))])
+@marks.each("part", AUTOMATIC, [(marks.manual, sorted(PARTS.keys() - {*AUTOMATIC}))])
 def test_beside(options, part):
     play(Site(part, options.nomad, options.nomadd))
 
 
-@marks.nightly
 @marks.peers("consul")
 def test_connect_change_over(options):
     site = Site("connect", options.nomad, options.nomadd)

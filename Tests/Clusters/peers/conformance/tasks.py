@@ -1,22 +1,17 @@
 """Replays what Nomad did with Docker and exec tasks on nomadd, and starts the public job files.
 
-Each module of task_replay says what it compares. Without FULL=1 only the cases of `SHORT` are replayed. --only selects
-files or cases by name.
+Each module of task_replay says what it compares. --only selects files or cases by name.
 """
 import os
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import FULL, expect, marks, steps
+from harness import expect, marks, steps
 from jobs.workloads.machine import Machine
 
 from .task_replay import containers, job_files, known, lives, processes
 
 PARTS = {"docker.jsonl": containers, "docker-life.jsonl": lives, "exec.jsonl": processes, "jobs": job_files}
-# A few cases of each kind, none of which depends on the speed of the machine.
-SHORT = ["smallest", "image-absent-pulled", "auth", "ports-dynamic-to", "volumes-relative", "mount-bind", "host-volume",
-         "cap-drop", "dns-group", "template-env", "working-directory-and-user", "cap-add-refused", "exit-code",
-         *lives.STEADY]
 
 
 def replay(machine, path, part, cases):
@@ -41,8 +36,9 @@ def replay(machine, path, part, cases):
     return sum(not reason for reason in reasons.values())
 
 
-@marks.lasts(3)
-@marks.engines("docker", "podman-4")
+@marks.measures
+@marks.lasts(8)
+@marks.engines()
 def test_replay(options, corpus):
     # Tasks inherit the agent's environment.
     vault = shutil.which("vault")
@@ -51,7 +47,6 @@ def test_replay(options, corpus):
     machine = Machine([options.nomadd], engine=options.engine)
     unknown = []
     for name, part in PARTS.items():
-        cases = [case for case in part.cases(corpus / name) if FULL or options.only or case["name"] in SHORT]
-        if cases := [case for case in cases if steps.is_chosen(f"{name} {case['name']}")]:
+        if cases := [case for case in part.cases(corpus / name) if steps.is_chosen(f"{name} {case['name']}")]:
             unknown.append(replay(machine, corpus / name, part, cases))
     expect(set(unknown), {0})

@@ -85,7 +85,6 @@ def test_agents(options):
     in_turn(STEPS, Consul(options.consul), agents)
 
 
-@marks.nightly
 @marks.peers("consul")
 def test_agents_with_a_token_and_tls(options):
     certificate, key = make_certificate()
@@ -128,7 +127,6 @@ def passing_catalog(consul, check_count):
     return sorted(rows, key=str)
 
 
-@marks.nightly
 @marks.peers("consul", "nomad")
 @marks.lasts(3)
 def test_agents_are_listed_like_nomads(options):
@@ -164,7 +162,6 @@ def test_agents_are_listed_like_nomads(options):
         eventually(lambda: expect(list(consul.ask("catalog/services")), ["consul"]))
 
 
-@marks.nightly
 @marks.peers("consul", "nomad")
 @marks.lasts(2)
 def test_agents_of_either_program_find_the_other(options):

@@ -309,7 +309,6 @@ def test_connect(options):
     in_turn(SHARED + WITHOUT_ACLS + OURS_ONLY, Mesh([options.nomadd], options, has_acls=False))
 
 
-@marks.nightly
 @marks.root
 @marks.peers("consul")
 @marks.lasts(3)
@@ -317,7 +316,6 @@ def test_connect_with_acls(options):
     in_turn(SHARED + WITH_ACLS + SLOW + OURS_ONLY, Mesh([options.nomadd], options, has_acls=True))
 
 
-@marks.nightly
 @marks.root
 @marks.peers("consul", "nomad")
 @marks.lasts(3)

@@ -182,7 +182,6 @@ def test_identities(options):
     in_turn(SHARED + OURS_ONLY, begin([options.nomadd], options))
 
 
-@marks.nightly
 @marks.peers("consul", "nomad")
 @marks.lasts(2)
 def test_identities_under_nomad(options):

@@ -307,7 +307,6 @@ def test_verdicts(options):
     side_by_side(SECOND_ROUND, site)
 
 
-@marks.nightly
 @marks.peers("consul", "nomad")
 def test_beside_nomad(options):
     """The same rolling update on both programs, beside one Consul."""

@@ -52,7 +52,7 @@ def play(options, name, is_secure):
     in_turn(better.IN_TURN, region)
 
 
-@marks.each("region", ["nomadd"], [([marks.nightly, marks.peers("nomad")], list(REGIONS)[1:])])
+@marks.each("region", ["nomadd"], [(marks.peers("nomad"), list(REGIONS)[1:])])
 def test_vault(options, region):
     play(options, region, is_secure=True)
 

@@ -110,6 +110,7 @@ def test_recorded_calls(options, corpus, transport):
     expect(calls.replay(place, corpus / "authorisation-rpc.tsv", contexts, options.only, options.details), 0)
 
 
+@marks.core
 def test_route_table(options):
     place = start(options, [])
     client = Agent([options.nomadd], "client", "127.0.0.2", world.CLIENT).start()

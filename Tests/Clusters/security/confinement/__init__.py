@@ -8,7 +8,7 @@ from . import callers, detours, jobs, locks, neighbours, open_cluster, ports, th
 
 
 @marks.lasts(5)
-@marks.engines("docker")
+@marks.engines()
 def test_promises(options):
     # Once Docker runs, its firewall drops what one machine sends to another, so the cluster of two comes first.
     for make, checks in ((theft.Joined, theft.STEPS + locks.STEPS), (open_cluster.Open, open_cluster.STEPS),

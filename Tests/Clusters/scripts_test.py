@@ -1,0 +1,92 @@
+"""The scripts that decide what a run of CI leaves out: its slice, its stories, and a release that is already built."""
+import os
+import pathlib
+import shutil
+import subprocess
+
+from harness import expect, expect_in, marks, sandbox
+
+pytestmark = marks.core
+
+# It notes each build, and its programs are one that `strip` accepts.
+SWIFT = """[ "$1" = build ] || exec echo "Swift version ${VERSION:-6.3}"
+echo build >>../builds
+for name in nomadd nomadd-entrypoint nomad nomad-bench nomad-fuzz nomad-simulate; do
+  install -D /bin/true .build/optimised/release/$name
+done"""
+# It lists the tests of the file `tests`, and notes the filters that it gets.
+TEST_PROGRAM = """case "$*" in *--list-tests*) exec cat tests ;; esac
+printf '%s\\n' "$@" | sed -n 's/^^.Q\\(.*\\).E$/\\1/p' >filters.$$
+printf '✔ Test one passed\\n✔ Test run with 1 test passed\\n'"""
+
+
+def write_program(path, text):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(f"#!/bin/sh -e\n{text}\n")
+    path.chmod(0o755)
+
+
+def clone(name, *files):
+    """A folder with these files of the repository."""
+    folder = pathlib.Path(sandbox.HOME, name)
+    for file in files:
+        (folder / file).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(sandbox.ROOT / file, folder / file)
+    return folder
+
+
+def run(folder, command, **variables):
+    environment = {"PATH": os.environ["PATH"], "HOME": sandbox.HOME, "SWIFT": f"{sandbox.HOME}/swift"} | variables
+    return subprocess.run(["sh", "-ec", command], cwd=folder, env=environment, check=True, stdout=subprocess.PIPE,
+                          text=True).stdout
+
+
+def test_successive_runs_take_the_slices_in_turn():
+    folder = clone("clone", ".ci/slice")
+    run(folder, "git init -q; for n in 1 2; do git -c user.name=a -c user.email=a commit -q --allow-empty -m $n; done")
+    expect([int(run(folder, ".ci/slice")) for _ in range(7)], [3, 4, 5, 6, 1, 2, 3])
+    expect([int(run(folder, ".ci/slice", SLICE=each)) for each in ("6", "")], [6, 1])
+    expect_in(run(folder, "! .ci/slice 2>&1", SLICE="7"), "from 1 to 6")
+
+
+def test_six_slices_have_every_story_and_search():
+    folder = clone("clone", "scripts/test.sh", "Tests/slow.txt")
+    stories = [f"SimulationTests.Suite{number % 3}/`story {number}`()" for number in range(20)]
+    (folder / "tests").write_text("\n".join([*stories, "RaftTests.Suite/`a quick test`()"]))
+    write_program(folder / "build/debug/nomaddPackageTests.xctest", TEST_PROGRAM)
+    slow = [line for line in (folder / "Tests/slow.txt").read_text().splitlines() if not line.startswith("#")]
+    always = [line for line in slow if line.endswith(".") and line != "SimulationTests."]
+    searches = [line for line in slow if not line.endswith(".")]
+    played = []
+    for number in range(1, 7):
+        run(folder, "scripts/test.sh build slow", NOMADD_SLICE=str(number))
+        played += run(folder, "cat filters.*; rm filters.*").splitlines()
+    expect(sorted(played), sorted(stories + searches + always * 6))
+
+
+def test_the_same_sources_are_compiled_once():
+    home = pathlib.Path(sandbox.HOME)
+    cache, builds = home / ".cache/nomadd/releases", home / "builds"
+    write_program(home / "swift", SWIFT)
+
+    def compiles(change="true", **variables):
+        """Whether a fresh clone with this change, at a new path, compiles."""
+        folder = clone(f"clone{len(list(home.glob('clone*')))}", "Makefile", "Package.swift", "CLibUV/shim.h", *(
+            f"scripts/{name}" for name in "cached-release.sh packages.txt function-order.list portable.c".split()))
+        for name, text in {"deps": "", "check-symbols": "", "portable": 'install -D /bin/true "$2/nomadd"'}.items():
+            write_program(folder / f"scripts/{name}.sh", text)
+        builds.unlink(missing_ok=True)
+        run(folder, f"""mkdir Sources Tools Tests; echo a >Sources/a.swift; {change}; scripts/cached-release.sh
+            cd .build; dist/nomad; cached/symbols/nomad-simulate; cached/portable/nomadd""", **variables)
+        # `make packages` links what is in there.
+        expect((folder / ".build/optimised").exists(), builds.exists())
+        return builds.exists()
+
+    expect([compiles(), compiles(), compiles("echo a >Tests/a.swift")], [True, False, False])
+    expect(compiles(f"truncate -s 9 {cache}/*/dist/nomad"), True)
+    expect([compiles("echo b >Sources/a.swift"), compiles("touch Tools/a.swift"), compiles()], [True, True, False])
+    expect([compiles("sed -i s/icf=safe/icf=all/ Makefile"), compiles(VERSION="6.4")], [True, True])
+    write_program(home / "bin/dpkg-query", "echo libssl-dev:amd64 99")
+    expect([compiles(), compiles(PATH=f"{home}/bin:{os.environ['PATH']}")], [False, True])
+    expect(len(list(cache.iterdir())), 3)
+    expect(compiles(XDG_CACHE_HOME="/dev/null"), True)
