@@ -1,17 +1,25 @@
 #!/usr/bin/env bash
-# Prints release metadata. Argument: version (of the sources), date (of the latest release) or notes (of that version).
+# Prints what a release says of the version of the sources. Argument: version, date or notes. Until the changelog dates
+# that version, it has no notes, and its date is that of the last commit.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 version=$(sed -n 's/^  public static let own = "\(.*\)"$/\1/p' Sources/Support/Flags/ProgramVersion.swift)
-heading=$(grep -m 1 '^## \[[0-9.]*\] - ' CHANGELOG.md)
+heading=$(grep -m 1 "^## \[$version\] - [0-9-]*$" CHANGELOG.md) || true
 
 case ${1:-} in
 version) echo "$version" ;;
-date) echo "${heading##* }" ;;
+date)
+  if [ -n "$heading" ]; then
+    echo "${heading##* }"
+  else
+    # An archive of the sources has no commits, but its files have the time of the last one.
+    git log -1 --format=%cs 2>/dev/null || date -u -r CHANGELOG.md +%F
+  fi
+  ;;
 notes)
-  if [[ $heading != "## [$version] - "* ]]; then
-    echo "CHANGELOG.md has no section for version $version" >&2
+  if [ -z "$heading" ]; then
+    echo "CHANGELOG.md has no dated section for version $version" >&2
     exit 1
   fi
   awk -v heading="$heading" '/^## / { wanted = $0 == heading; next } wanted' CHANGELOG.md

@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 builds and tests the packages of both processors, signs them, and publishes them as a GitHub
+# A tag such as v0.2.0 builds and tests the packages of both processors, signs them, and publishes them as a GitHub
 # release, with that version's section of CHANGELOG.md as its notes. CONTRIBUTING.md says how to set up the keys.
 name: Release
 
@@ -16,6 +16,7 @@ defaults:
 jobs:
   build:
     strategy:
+      fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
@@ -49,6 +50,8 @@ jobs:
 
   publish:
     needs: build
+    # A failure on Arm holds back no other package. A build that has failed uploads nothing.
+    if: ${{ !cancelled() }}
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -59,6 +62,8 @@ jobs:
         with:
           path: release
           merge-multiple: true
+      - name: Require the packages for x86-64
+        run: ls release/*_amd64.deb
       - name: Sign
         env:
           RELEASE_KEY: ${{ secrets.RELEASE_KEY }}

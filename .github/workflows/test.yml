@@ -1,4 +1,4 @@
-# Every push and pull request: build and run the tests. nightly.yml runs the slower checks.
+# Every push and pull request: build and run the tests. .ci/run has the slower checks.
 name: Test
 
 on:
