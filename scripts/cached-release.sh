@@ -25,7 +25,8 @@ inputs() {
   make --no-print-directory --dry-run tools release SCRATCH=.build | sed "s|$(pwd -P)||g"
   "${SWIFT:-swift}" --version 2>&1
   mapfile -t libraries < <(awk '$1 == "build" && $2 ~ /-dev$/ { print $2 }' scripts/packages.txt)
-  dpkg-query --show | grep -E "^($(printf '%s|' "${libraries[@]}")binutils|lib(c6|crypt|gmp|gcc-.*|stdc.*)-dev)[:[:space:]]"
+  dpkg-query --show |
+    grep -E "^($(printf '%s|' "${libraries[@]}")binutils|lib(c6|crypt|gmp|gcc-.*|stdc.*)-dev)[:[:space:]]"
 }
 
 key() { inputs | sha256sum | cut -c 1-32; }
