@@ -1,4 +1,5 @@
 import Base
+import Raft
 import Server
 import Simulator
 import Testing
@@ -23,17 +24,28 @@ import Testing
     #expect(changes <= 4, "\(changes) changes for \(newcomer)")
   }
 
-  @Test func `a new name at an old address is admitted once`() throws {
-    let story = Story()
+  /// A cluster in which a server with a new name has just started at the address of a follower that has crashed.
+  private func replacement(plantedBug: PlantedBug?) throws -> Story {
+    let adjust: @Sendable (inout ServerConfiguration) -> Void = { $0.region.testOverrides.plantedBug = plantedBug }
+    let story = Story { $0.adjust = adjust }
     try story.form()
     let old = try #require(story.followers.first)
     story.simulation.crash(old)
     let host = old.plan.host
     story.simulation.move(old, to: AgentPlan.host(90))
-    let new = story.addServer("new", expect: 3, join: story.servers.filter { $0 !== old })
+    let new = story.addServer("new", expect: 3, join: story.servers.filter { $0 !== old }, adjust: adjust)
     story.simulation.move(new, to: host)
     story.simulation.start(new)
-    try expectQuiet(story, newcomer: "new")
+    return story
+  }
+
+  @Test func `a new name at an old address is admitted once`() throws {
+    try expectQuiet(replacement(plantedBug: nil), newcomer: "new")
+  }
+
+  @Test func `a leader that takes addresses for identities is found out`() throws {
+    let story = try replacement(plantedBug: .replacedServerFlaps)
+    try story.wait("changes without end") { story.logs("updating configuration").count > 20 }
   }
 
   @Test func `a restarted server stops looking for one that was replaced`() throws {
