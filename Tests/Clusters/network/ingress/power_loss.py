@@ -88,7 +88,6 @@ def cut_off(victim, others):
 
 
 @marks.docker
-@marks.nightly
 @marks.peers("traefik")
 @marks.lasts(3)
 def test_power_loss(options):
