@@ -133,7 +133,7 @@ enum TLSCommands {
   private static func info(_ kind: String) -> Subcommand {
     let noun = kind == "ca" ? "certificate authority" : "certificate"
     return Subcommand(
-      words: ["tls", kind, "info"], synopsis: "Show \(noun) information", usage: "<file>",
+      words: ["tls", kind, "info"], synopsis: "Print the fields of a \(noun)", usage: "<file>",
       help: "Prints the names and the expiry of a \(noun).", usesAPI: false
     ) { call in
       guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <file>") }

@@ -32,7 +32,7 @@ enum ExampleCommands {
     -> Subcommand
   {
     Subcommand(
-      words: group + ["init"], synopsis: "Create an example \(noun) specification file", usage: "[options] [<file>]",
+      words: group + ["init"], synopsis: "Write a \(noun) file to start from", usage: "[options] [<file>]",
       help: "Writes an example \(noun) specification, by default \(file).hcl.",
       options: [
         Option(.out, .choice(["hcl", "json"]), "<format>", default: "hcl", "hcl or json."),
