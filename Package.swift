@@ -96,6 +96,7 @@ let package = Package(
     module("Support/Base"),
     module("Support/Descriptors"),
     module("Support/Subreaper", ["CSubreaper"]),
+    module("Support/Peek", ["CPeek"]),
     module("Support/Lanes"),
     module("Support/Flags", ["Base"]),
     module("Support/Patterns", ["CPatterns"]),
@@ -173,7 +174,7 @@ let package = Package(
     module("Programs/Ingress", ["APIClient", "IngressRecords", "JobFile", "Workload"]),
     executable(
       "Programs/nomad",
-      ["CPeek", "Compose", "Flags", "HCL", "History", "Ingress", "JobRules", "Subreaper", "Templates"]),
+      ["Compose", "Flags", "HCL", "History", "Ingress", "JobRules", "Peek", "Subreaper", "Templates"]),
     // This C program runs inside containers, so it needs neither shared libraries nor the start of Swift's runtime.
     .executableTarget(
       name: "nomadd-entrypoint", path: "Sources/Programs/nomadd-entrypoint",

@@ -7,7 +7,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-long nomadd_peek(int descriptor, void *buffer, long size, int milliseconds) {
+static long peek(int descriptor, void *buffer, long size, int milliseconds) {
   struct pollfd event = {.fd = descriptor, .events = POLLIN};
   int ready = poll(&event, 1, milliseconds);
   if (ready <= 0) return ready;
@@ -22,4 +22,10 @@ long nomadd_peek(int descriptor, void *buffer, long size, int milliseconds) {
   close(copy[0]);
   close(copy[1]);
   return count;
+}
+
+nomadd_peeked nomadd_peek(int descriptor, int milliseconds) {
+  nomadd_peeked result = {0};
+  result.count = peek(descriptor, &result.bytes, sizeof result.bytes, milliseconds);
+  return result;
 }

@@ -11,7 +11,7 @@ import Testing
   init() throws {
     let stub = #"{"ID":"\#(Self.volume)","Name":"db","Namespace":"default","NodeID":"1","PluginID":"mkdir"}"#
     let answers = [
-      "/v1/volume/host/\(Self.volume)": stub, "/v1/jobs?prefix=web": #"[{"ID":"web"}]"#,
+      "/v1/volume/host/\(Self.volume)": stub, "/v1/jobs?per_page=20&prefix=web": #"[{"ID":"web"}]"#,
       "/v1/job/web": #"{"ID":"web"}"#, "/v1/job/web/rolling-restart": #"{"Warnings":["It has one instance."]}"#,
       "/v1/job/shop": #"{"ID":"shop"}"#, "/v1/vars?prefix=nomad/jobs/shop": #"[{"Path":"nomad/jobs/shop"}]"#,
     ]

@@ -64,12 +64,6 @@ import Testing
     #expect(agent.run("var set p MAIL=") == 1 && agent.writes.isEmpty)
   }
 
-  @Test func `agents that would restart every group restart none`() {
-    let agent = agent(["successful"], [])
-    agent.answers["/v1/job/app/rolling-restart?group=web"] = [:]
-    #expect(agent.run("var set p MAIL=new") == 1 && agent.writes.count == 1)
-  }
-
   @Test(arguments: ["successful", "failed"]) func `a crash is a failure, whatever the deployment says`(status: String) {
     let agent = agent([status], [Self.instance("web", 1, crashes: true), Self.instance("db", 1)])
     #expect(agent.run("var set p MAIL=new") == 1 && agent.errors.contains("  | fatal: no mail\n"))

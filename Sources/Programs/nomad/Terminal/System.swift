@@ -1,10 +1,10 @@
 // All system calls of the CLI, except those for sockets and files.
 import Base
-import CPeek
 import Descriptors
 import Glibc
 import HTTP
 import MessagePack
+import Peek
 import Synchronization
 
 enum StandardStream: Int32 {
@@ -35,9 +35,8 @@ func isTerminal(_ descriptor: Int32) -> Bool { isatty(descriptor) == 1 }
 /// Whether the next line of a file, pipe or socket is "n" or "no". It takes nothing away, because the input may be a
 /// script's own, and it waits at most a second, because nothing may ever come.
 func isNoWaiting(on descriptor: Int32) -> Bool {
-  var bytes = [UInt8](repeating: 0, count: 16)
-  let count = unsafe nomadd_peek(descriptor, &bytes, 16, 1000)
-  let line = String(decoding: bytes.prefix(max(0, count)).prefix { $0 != 0x0A }, as: UTF8.self)
+  let bytes = peek(at: descriptor, withinMilliseconds: 1000)
+  let line = String(decoding: bytes.prefix { $0 != 0x0A }, as: UTF8.self)
   return ["n", "no"].contains(line.filter { !$0.isWhitespace }.lowercased())
 }
 
