@@ -35,7 +35,7 @@ func isTerminal(_ descriptor: Int32) -> Bool { isatty(descriptor) == 1 }
 /// Whether the next line of a file, pipe or socket is "n" or "no". It takes nothing away, because the input may be a
 /// script's own, and it waits at most a second, because nothing may ever come.
 func isNoWaiting(on descriptor: Int32) -> Bool {
-  let bytes = peek(at: descriptor, count: 16, withinMilliseconds: 1000)
+  let bytes = peek(at: descriptor, withinMilliseconds: 1000)
   let line = String(decoding: bytes.prefix { $0 != 0x0A }, as: UTF8.self)
   return ["n", "no"].contains(line.filter { !$0.isWhitespace }.lowercased())
 }
