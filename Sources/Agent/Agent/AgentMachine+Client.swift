@@ -2,16 +2,9 @@ import API
 import Base
 import Client
 import RPC
-import Region
 import Server
 import Wire
 import Workload
-
-/// The state of the lookups of one entry among a client's servers.
-struct ServerName {
-  var answer = AddressLookup()
-  var isPending = false
-}
 
 /// Events from the client state machine.
 extension AgentMachine {
@@ -29,12 +22,7 @@ extension AgentMachine {
     case .serversChanged:
       storeClient()
       if !hasServer, isReady { reportStatus(clientStatus) }
-    case .resolve(let names):
-      // Repeated lookups of a name that gets no answer would take all threads from the others.
-      for name in names where serverNames[name]?.isPending != true {
-        serverNames[name, default: ServerName()].isPending = true
-        events.append(.resolve(.clientServer(name)))
-      }
+    case .resolve(let names): events += serverNames.begin(names).map { .resolve(.clientServer($0)) }
     case .serversTried(let failure):
       for call in serverUpdates { answer(call, failure.map { .failure(APIFailure($0, status: 500)) } ?? .done) }
       serverUpdates = []

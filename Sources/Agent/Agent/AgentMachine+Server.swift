@@ -111,13 +111,10 @@ extension AgentMachine {
   /// The answer to `.resolve`. Partial answers may come first, if the query takes them.
   public mutating func resolved(_ query: NameQuery, _ lookup: AddressLookup, at now: Moment) {
     self.now = now
-    let addresses = lookup.addresses
-    let failures = lookup.failures
+    let (addresses, failures) = (lookup.addresses, lookup.failures)
     switch query {
     case .joinEntry(let entry):
-      server?.withRegion(at: now, effects: &effects) { region, effects in
-        region.joinEntryResolved(entry, lookup, effects: &effects)
-      }
+      server?.withRegion(at: now, effects: &effects) { $0.joinEntryResolved(entry, lookup, effects: &$1) }
     case .join(let call, _):
       if addresses.isEmpty { return answer(call, .join(JoinAnswer(joined: 0, errors: failures))) }
       for failure in failures {
@@ -127,14 +124,8 @@ extension AgentMachine {
         region.join(call, addresses, effects: &effects)
       }
     case .clientServer(let name):
-      var known = serverNames[name, default: ServerName()]
-      for failure in failures where !known.answer.failures.contains(failure) {
-        effects.log.log(.warn, "client", "cannot resolve a server name", ["name": name, "error": failure])
-      }
-      known.answer.update(with: lookup)
-      known.isPending = lookup.isPartial
-      serverNames[name] = known
-      client?.handleResolved(name, known.answer.addresses, at: now.instant, effects: &effects)
+      let known = serverNames.record(lookup, for: name, &effects.log)
+      client?.handleResolved(name, known, at: now.instant, effects: &effects)
     case .setServers(let call, _):
       if let failure = failures.first { return answer(call, .failure(APIFailure(failure, status: 400))) }
       serverUpdates.append(call)

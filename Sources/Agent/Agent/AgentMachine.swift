@@ -46,8 +46,7 @@ public struct AgentMachine {
   var ownCalls: Set<LocalCallID> = []
   /// The calls that the client has forwarded to a server, and that have no answer yet.
   var forwards: [ForwardID: LocalCallID] = [:]
-  /// The lookups of the client's servers, by their entries.
-  var serverNames: [String: ServerName] = [:]
+  var serverNames = ServerNames()
   /// The requests that have replaced the client's servers, until it has tried them.
   var serverUpdates: [LocalCallID] = []
   var logSubscribers: [LogSubscriber] = [] {

@@ -2,7 +2,6 @@ import Agent
 import Base
 import Configuration
 import Reactor
-import Region
 
 /// Resolves addresses for the agent. Names are never cached, since DNS answers change.
 extension AgentShell {
@@ -25,12 +24,8 @@ extension AgentShell {
       entries = configuration.clientJoin.retry.filter { $0.isDiscovered && $0.text == name }
       if entries.isEmpty { read([name], defaultPort: AgentConfiguration.defaultRPCPort) }
     }
-    let resolution = JoinResolution(loop: loop, entries: entries, clouds: clouds)
-    if query.takesPartialAnswers {
-      resolution.progress = { [unowned self] lookup in agent.resolved(query, lookup, at: loop.moment) }
-    }
-    resolution.run { [unowned self] addresses, failures in
-      let lookup = AddressLookup(addresses, names: resolution.names, failures: errors + failures)
+    let resolution = JoinResolution(loop: loop, entries: entries, failures: errors, clouds: clouds)
+    resolution.run(reportsProgress: query.takesPartialAnswers) { [unowned self] lookup in
       agent.resolved(query, lookup, at: loop.moment)
     }
   }

@@ -96,10 +96,10 @@ private final class Discovery: LoopDelegate {
 
   func run(adjust: @escaping (SocketAddress) -> SocketAddress = { $0 }) {
     for position in found.indices {
-      JoinResolution(loop: loop, entries: [found[position].entry]).run { [self] listed, failures in
-        let addresses = listed.map(adjust)
+      JoinResolution(loop: loop, entries: [found[position].entry]).run { [self] lookup in
+        let addresses = lookup.addresses.map(adjust)
         found[position].addresses = addresses
-        found[position].failures = failures
+        found[position].failures = lookup.failures
         unresolved -= 1
         for address in addresses where dialled.insert(address).inserted {
           dials[outbox.connect(to: address, within: Self.dialTimeout)] = (address, loop.now)

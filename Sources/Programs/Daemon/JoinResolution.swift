@@ -14,24 +14,27 @@ final class JoinResolution {
   private let clouds: CloudLookups
   private var addresses: [[SocketAddress]]
   /// The addresses of each name that was looked up.
-  private(set) var names: [[SocketAddress]] = []
-  private var failures: [String] = []
+  private var names: [[SocketAddress]] = []
+  private var failures: [String]
   private var pending: Int
-  private var completion: (([SocketAddress], [String]) -> Void)?
-  /// Gets what a file, a program or SRV records have yielded so far, while names of theirs are being looked up.
-  var progress: ((AddressLookup) -> Void)?
+  private var report: ((AddressLookup) -> Void)?
+  private var reportsProgress = false
 
-  init(loop: Loop, entries: [JoinEntry], clouds: CloudLookups = CloudLookups()) {
+  /// `failures` are those of entries that could not even be read.
+  init(loop: Loop, entries: [JoinEntry], failures: [String] = [], clouds: CloudLookups = CloudLookups()) {
     self.clouds = clouds
     self.loop = loop
     self.entries = entries
+    self.failures = failures
     addresses = Array(repeating: [], count: entries.count)
     pending = entries.count
   }
 
-  /// Calls `completion` once, possibly before this returns, with the addresses in the order of the entries.
-  func run(_ completion: @escaping ([SocketAddress], [String]) -> Void) {
-    self.completion = completion
+  /// Reports the whole answer once, possibly before this returns, with the addresses in the order of the entries.
+  /// With `reportsProgress`, partial answers come first while a file, a program or SRV records have names pending.
+  func run(reportsProgress: Bool = false, _ report: @escaping (AddressLookup) -> Void) {
+    self.reportsProgress = reportsProgress
+    self.report = report
     for (position, entry) in entries.enumerated() { resolve(entry, position) }
     if entries.isEmpty { finishIfComplete() }
   }
@@ -147,7 +150,7 @@ final class JoinResolution {
   }
 
   private func reportProgress(_ found: [SocketAddress]) {
-    if !found.isEmpty { progress?(AddressLookup(found, names: names, isPartial: true)) }
+    if reportsProgress, !found.isEmpty { report?(AddressLookup(found, names: names, isPartial: true)) }
   }
 
   /// The maximum number of addresses and names taken from one program or file.
@@ -161,8 +164,8 @@ final class JoinResolution {
   }
 
   private func finishIfComplete() {
-    guard pending == 0, let done = completion else { return }
-    completion = nil
-    done(addresses.flatMap { $0 }, failures)
+    guard pending == 0, let done = report else { return }
+    report = nil
+    done(AddressLookup(addresses.flatMap { $0 }, names: names, failures: failures))
   }
 }

@@ -107,6 +107,8 @@ public struct JoinLoop: Sendable {
 
   /// The addresses that the entries have last resolved to.
   var listed: [SocketAddress] { entries.flatMap(\.answer.addresses) }
+  /// Those, and the remembered addresses.
+  var candidates: [SocketAddress] { addresses.all }
   /// Why entries have not resolved, each with the entry's name.
   var lookupFailures: [String] { entries.flatMap(\.answer.failures) }
 

@@ -53,6 +53,20 @@ public struct QuorumReport: Hashable, Sendable {
 
   /// The state of the quorum in words.
   public var summary: String { situation + remarks }
+
+  /// Says so if the servers that are missing may be here under another `region`: they are listed, or wait as well.
+  fileprivate mutating func addOtherRegions(in directory: ServerDirectory, listed: [SocketAddress]) {
+    let strangers = directory.all.filter { server in
+      server.status == .alive && server.region != directory.ownRegion
+        && (server.cluster.isEmpty || listed.contains(server.gossipAddress))
+    }
+    guard !strangers.isEmpty else { return }
+    let names = strangers.prefix(8).map { "\($0.gossipAddress.host) in region \($0.region.quoted)" }
+    remarks +=
+      " Servers of other regions answer, and do not count for \(directory.ownRegion.quoted): "
+      + names.joined(separator: ", ") + "."
+    remedy = "If they are meant to be one cluster, give all the same region and restart them. " + remedy
+  }
 }
 
 extension RegionMachine {
@@ -86,11 +100,14 @@ extension RegionMachine {
       report.obstacle = bootstrapText
       report.situation = "\(opening): \(report.obstacle)."
       if case .tooFew = bootstrap.bootstrapStatus { report.lacksOnlyServers = true }
-      if let failure = joinFailure(includingUnreachable: bootstrap.bootstrapStatus == .notJoined) {
+      let isNotJoined = bootstrap.bootstrapStatus == .notJoined
+      if let failure = joins.failure(among: unreachedAddresses, includingUnreachable: isNotJoined) {
         report.remarks += " Joining fails: \(failure)."
       }
       report.remedy = bootstrapRemedy
-      addOtherRegions(to: &report)
+      if report.lacksOnlyServers || bootstrap.bootstrapStatus == .waitsForLeader {
+        report.addOtherRegions(in: directory, listed: joins.loop.listed)
+      }
     } else if reachable.count < configuration.quorum {
       let missing = configuration.servers.filter { !reachable.contains($0) && $0.isVoter }.map(\.address)
       report.situation =
@@ -118,22 +135,6 @@ extension RegionMachine {
     }
     addProblems(to: &report)
     return report
-  }
-
-  /// Says so if the servers that are missing may be here under another `region`: they are listed, or wait as well.
-  private func addOtherRegions(to report: inout QuorumReport) {
-    guard report.lacksOnlyServers || bootstrap.bootstrapStatus == .waitsForLeader else { return }
-    let listed = joins.loop.listed
-    let strangers = directory.all.filter {
-      $0.status == .alive && $0.region != configuration.name
-        && ($0.cluster.isEmpty || listed.contains($0.gossipAddress))
-    }
-    guard !strangers.isEmpty else { return }
-    let names = strangers.prefix(8).map { "\($0.gossipAddress.host) in region \($0.region.quoted)" }
-    report.remarks +=
-      " Servers of other regions answer, and do not count for \(configuration.name.quoted): "
-      + names.joined(separator: ", ") + "."
-    report.remedy = "If they are meant to be one cluster, give all the same region and restart them. " + report.remedy
   }
 
   /// Whether a live server with another ID now has this server's address, as after the loss of a data directory.

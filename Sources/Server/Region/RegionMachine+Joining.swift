@@ -2,25 +2,6 @@ import Base
 import Membership
 import Raft
 
-/// The joins in progress.
-struct Joins: Sendable {
-  var loop: JoinLoop
-  var hints = JoinHints()
-  /// Why the last attempt at an address failed, for the quorum report.
-  var failures: [SocketAddress: JoinOutcome] = [:]
-  /// The failures that were logged. Each is logged once, until the region is complete and nothing fails.
-  var warnings: Set<String> = []
-  var hasDialled = false
-  /// See `BootstrapView.isForced`.
-  var isForced = false
-  /// Joins that an operator asked for.
-  var commands: [JoinID: LocalCallID] = [:]
-  var keyringCommands: [QueryID: LocalCallID] = [:]
-
-  /// The most failed members, and the most alive ones, that a round dials. Gossip can invent any number of them.
-  static let memberDialsMax = 16
-}
-
 extension RegionMachine {
   /// A leader is known, and as many servers as expected are alive.
   var isRegionComplete: Bool { isComplete(with: configuration.bootstrapExpect) }
@@ -30,37 +11,17 @@ extension RegionMachine {
     return directory.localAlive.count >= max(1, expected) && missingPeers.isEmpty
   }
 
-  /// The addresses in Raft's configuration at which gossip shows no alive server, with our gossip port if theirs is not
-  /// known. Our own former address is among them, because another server may have been given it.
   private var missingPeers: [SocketAddress] {
-    let alive = Set(directory.localAlive.map(\.address) + [configuration.raftAddress])
-    return raft.configuration.servers.compactMap { server in
-      guard let address = SocketAddress(server.address), !alive.contains(address) else { return nil }
-      if server.id == configuration.raftID, configuration.testOverrides.plantedBug == .formerAddressNotDialled {
-        return nil
-      }
-      if let known = directory.server(address: address) { return known.gossipAddress }
-      return SocketAddress(address.host, port: configuration.gossipAdvertise.port)
-    }
+    let forgetsOwn = configuration.testOverrides.plantedBug == .formerAddressNotDialled
+    let peers = raft.configuration.servers.filter { !forgetsOwn || $0.id != configuration.raftID }
+    return directory.gossipAddresses(ofMissing: peers, configuration)
   }
 
   private var joinSituation: JoinLoop.Situation {
     JoinLoop.Situation(
       isRegionComplete: isRegionComplete,
-      hasCompany: !raft.isPristine || configuration.hasFormed || directory.all.count > 1, present: presentAddresses)
-  }
-
-  /// Where a round looks, besides the join entries.
-  private func missingAddresses(_ random: inout RandomSource) -> [SocketAddress] {
-    // A server that has left returns only through its join entries, or when it is joined.
-    if membership.hadLeft, !configuration.join.hasEntries, directory.all.count <= 1 { return [] }
-    let present = presentAddresses
-    let failed = directory.all.filter { $0.status == .failed && !present.contains($0.gossipAddress) }
-    return missingPeers + failed.map(\.gossipAddress).shuffled(using: &random).prefix(Joins.memberDialsMax)
-  }
-
-  private var presentAddresses: Set<SocketAddress> {
-    Set(directory.all.filter { $0.status == .alive }.map(\.gossipAddress))
+      hasCompany: !raft.isPristine || configuration.hasFormed || directory.all.count > 1,
+      present: directory.presentAddresses)
   }
 
   /// The join addresses that may belong to a server not reached yet, and the addresses of servers that claim a name in
@@ -74,15 +35,13 @@ extension RegionMachine {
 
   mutating func pollJoining(_ effects: inout Effects) {
     var situation = joinSituation
-    situation.missing = missingAddresses(&effects.random)
-    situation.peers = directory.localAlive.prefix(Joins.memberDialsMax).map(\.gossipAddress)
-    let wanted = Set(joins.loop.listed + configuration.join.remembered + situation.missing)
-    joins.failures = joins.failures.filter { wanted.contains($0.key) }
-    if situation.isRegionComplete, joins.loop.lookupFailures.isEmpty,
-      joins.failures.keys.allSatisfy(situation.present.contains)
-    {
-      joins.warnings = []
+    // A server that has left returns only through its join entries, or when it is joined.
+    if !membership.hadLeft || configuration.join.hasEntries || directory.all.count > 1 {
+      situation.missing =
+        missingPeers + directory.failedAddresses.shuffled(using: &effects.random).prefix(Joins.dialsMax)
     }
+    situation.peers = directory.localAlive.prefix(Joins.dialsMax).map(\.gossipAddress)
+    joins.forgetMendedFailures(situation)
     carryOut(joins.loop.poll(situation, at: now.instant, random: &effects.random), &effects)
     // The wait for an address's first response expires without an event, so the view is refreshed here.
     updateBootstrapView(&effects)
@@ -90,17 +49,12 @@ extension RegionMachine {
 
   /// The answer to `.resolveJoinEntry`, or a part of it.
   public mutating func joinEntryResolved(_ entry: Int, _ answer: AddressLookup, effects: inout Effects) {
-    let before = joins.loop.lookupFailures
     let directives = joins.loop.resolved(entry: entry, answer, joinSituation, at: now.instant)
-    if joins.loop.lookupFailures != before { status.isStale = true }
-    for failure in answer.failures {
-      warnAboutJoin("failed to resolve a join entry", failure + Self.lookupRemedy, &effects)
-    }
+    status.isStale = true
+    joins.warn(about: answer, &effects.log)
     updateBootstrapView(&effects)
     carryOut(directives, &effects)
   }
-
-  private static let lookupRemedy = "; correct the entry, or the name service"
 
   /// `nomad server join`; answered by `.joinCommandFinished`.
   public mutating func join(_ id: LocalCallID, _ addresses: [SocketAddress], effects: inout Effects) {
@@ -118,7 +72,7 @@ extension RegionMachine {
   /// Dials, once, those of the gossip addresses from Consul that belong to no live member.
   public mutating func join(hints: [SocketAddress], effects: inout Effects) {
     guard !isLeaving else { return }
-    let present = presentAddresses.union([configuration.gossipAdvertise])
+    let present = directory.presentAddresses.union([configuration.gossipAdvertise])
     joins.hints.dial(hints.filter { !present.contains($0) }, with: &membership, at: now.instant, effects: &effects)
     updateBootstrapView(&effects)
   }
@@ -173,33 +127,9 @@ extension RegionMachine {
       effects.log.log(.info, "agent.joiner", "retry join completed", ["initial_servers": "1", "agent_mode": "server"])
     }
     let directives = joins.loop.joined(outcome, joinSituation, at: now.instant)
-    let failed = outcome.isSuccess || outcome.result == .ownAddress ? nil : outcome
-    if joins.failures[outcome.address] != failed { status.isStale = true }
-    joins.failures[outcome.address] = failed
     // Gossip has already reported a failed member, which is worth a warning only while the region lacks servers.
     let lacksServers = !isComplete(with: reduced(configuration.bootstrapExpect))
-    if let failure = failed?.failure, lacksServers || joins.loop.listed.contains(outcome.address) {
-      warnAboutJoin("join failed", failure, &effects)
-    }
+    if joins.record(outcome, warnsAboutMembers: lacksServers, &effects.log) { status.isStale = true }
     carryOut(directives, &effects)
-  }
-
-  private mutating func warnAboutJoin(_ message: String, _ failure: String, _ effects: inout Effects) {
-    guard joins.warnings.count < 2 * JoinAddresses.countMax, joins.warnings.insert(failure).inserted else { return }
-    effects.log.log(.warn, "agent.joiner", message, ["error": failure])
-  }
-
-  /// A failure of the join loop that the operator should know about: a configuration mistake or, with
-  /// `includingUnreachable`, any failure.
-  func joinFailure(includingUnreachable: Bool) -> String? {
-    var failed = unreachedAddresses.compactMap { joins.failures[$0] }
-    // An address that is no longer in `unreachedAddresses` may still be why peer discovery has not finished.
-    if includingUnreachable, failed.isEmpty {
-      failed = joins.failures.values.sorted { "\($0.address)" < "\($1.address)" }
-    }
-    let lookups = joins.loop.lookupFailures.sorted()
-    let lookupFailure = lookups.isEmpty ? nil : lookups.joined(separator: ", ") + Self.lookupRemedy
-    return failed.first(where: \.isMisconfiguration)?.failure ?? lookupFailure
-      ?? (includingUnreachable ? failed.first?.failure : nil)
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import Raft
 
 /// The servers that gossip shows, of every region: which can be called, and which clients are told about. The lists are
 /// cached, since reads far outnumber changes.
@@ -108,6 +109,24 @@ public struct ServerDirectory: Sendable {
 
   /// Sorted names of the regions with an alive server, and of our own.
   public var regions: [String] { Set(all.filter { $0.status == .alive }.map(\.region) + [ownRegion]).sorted() }
+
+  /// The gossip addresses of the alive servers of all regions.
+  var presentAddresses: Set<SocketAddress> { Set(all.filter { $0.status == .alive }.map(\.gossipAddress)) }
+
+  /// The gossip addresses of the failed servers of all regions, unless an alive one has taken their place.
+  var failedAddresses: [SocketAddress] {
+    let present = presentAddresses
+    return all.filter { $0.status == .failed && !present.contains($0.gossipAddress) }.map(\.gossipAddress)
+  }
+
+  /// Where to look for the Raft peers at whose address no server is alive, assuming our gossip port if theirs is not
+  /// known. Our own former address is among them, because another server may have been given it.
+  func gossipAddresses(ofMissing peers: [RaftServer], _ own: RegionConfiguration) -> [SocketAddress] {
+    let alive = Set(localAlive.map(\.address) + [own.raftAddress])
+    return peers.compactMap { SocketAddress($0.address) }.filter { !alive.contains($0) }.map { address in
+      server(address: address)?.gossipAddress ?? SocketAddress(address.host, port: own.gossipAdvertise.port)
+    }
+  }
 
   /// Whether gossip shows any server of the region, alive or not.
   public func hasServer(ofRegion region: String) -> Bool { all.contains { $0.region == region } }
