@@ -13,20 +13,36 @@ extension AccidentScenario {
     return running.first { $0.server?.region.raft.role == .leader && known == ["\($0.plan.rpcAddress)"] }
   }
 
-  /// Demands the promise, and then a write.
+  /// Demands the promise, and then a write. A client that knows no running server is given one by the operator.
   func demandRecovery(_ what: String) -> Bool {
     joinWhatNoChainLinks()
     let start = simulation.now
-    guard simulation.demand(what, within: Self.recoveryTime, step: .milliseconds(500), defect) else { return false }
+    guard simulation.demand(what, within: Self.recoveryTime, step: .milliseconds(500), serverDefect) else {
+      return false
+    }
+    for client in clients where !running.contains(where: { knows(client, $0) }) {
+      simulation.demandSuccess("PUT", "/v1/agent/servers?address=\(running[0].plan.rpcAddress)", at: client)
+    }
+    let left = Self.recoveryTime - (simulation.now - start)
+    guard simulation.demand(what, within: left, step: .milliseconds(500), { serverDefect() ?? clientDefect() }) else {
+      return false
+    }
     simulation.statistics.slowestFormation = max(simulation.statistics.slowestFormation, simulation.now - start)
-    let write = Array(#"{"Name": "written"}"#.utf8)
-    simulation.demandSuccess("PUT", "/v1/namespace", write, at: simulation.draw(from: running))
+    demandWrite(at: simulation.draw(from: running))
     voters = Set(servers.map(\.serverID))
     for agent in running + (remote.map { [$0] } ?? []) { remembered[agent.number] = running.map(\.plan.host) }
     return simulation.checker.violations.isEmpty
   }
 
-  private func defect() -> String? {
+  /// The first attempt may go into a connection to the host that had the leader's address before.
+  private func demandWrite(at server: VirtualAgent) {
+    let body = #"{"Name": "written"}"#
+    let first = simulation.request(server, "PUT", "/v1/namespace", body)
+    _ = simulation.run(for: .seconds(5)) { first.flatMap { server.responses[$0] } != nil }
+    simulation.demandSuccess("PUT", "/v1/namespace", Array(body.utf8), at: server)
+  }
+
+  private func serverDefect() -> String? {
     if let server = servers.first(where: { $0.fatal != nil }) { return "\(server.plan.name) has exited" }
     guard let leader, let raft = leader.server?.region.raft else { return "no agreed leader" }
     let members = raft.committedConfiguration.servers
@@ -45,8 +61,12 @@ extension AccidentScenario {
         return "\(agent.plan.name) does not see \(other.plan.name) alive at \(other.plan.host)"
       }
     }
+    return nil
+  }
+
+  private func clientDefect() -> String? {
     for client in clients {
-      guard leader.status(ofNode: client.nodeID) == Node.ready else { return "\(client.plan.name) is not ready" }
+      guard leader?.status(ofNode: client.nodeID) == Node.ready else { return "\(client.plan.name) is not ready" }
       let known = client.client?.status.servers ?? []
       if Set(known) != Set(running.map(\.plan.rpcAddress)) { return "\(client.plan.name) lists \(known)" }
     }
@@ -68,7 +88,7 @@ extension AccidentScenario {
     return followsServers(agent) || hosts.contains(server.plan.host)
   }
 
-  /// The operator's part: `nomad server join` and `nomad node config -update-servers`, where nothing else can help.
+  /// The operator runs `nomad server join` where nothing else can help.
   func joinWhatNoChainLinks() {
     guard let first = running.first else { return }
     var linked = [first]
@@ -82,9 +102,6 @@ extension AccidentScenario {
       remembered[remote.number] == nil || running.allSatisfy({ $0.reboots > 0 })
     {
       join(remote, to: first)
-    }
-    for client in clients where !running.contains(where: { knows(client, $0) }) {
-      _ = simulation.request(client, "PUT", "/v1/agent/servers?address=\(first.plan.rpcAddress)")
     }
   }
 

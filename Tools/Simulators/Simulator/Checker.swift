@@ -79,17 +79,24 @@ public struct Checker {
     if let fatal = agent.fatal, !mayExit.contains(agent.number) {
       violation("\(agent.plan.name) exited unexpectedly: \(fatal)")
     }
-    if let server = process.machine.server {
+    // A copy of the server costs more than most turns, so it is made only when there is something new to check.
+    var hasNews = false
+    let lacksCluster = allowsSeveralClusters && clusters[agent.serverID] == nil
+    var leaderTerm: Term?
+    process.machine.changeServer { server, _, _ in
       let raft = server.raftPosition
-      if allowsSeveralClusters, clusters[agent.serverID] == nil {
-        clusters[agent.serverID] = server.region.raft.cluster
-      }
-      if raft.isLeader { observeLeader(agent, raft.term) }
-      if raft.commitIndex > compared[agent.number] ?? .none {
-        compareLog(agent, server, through: raft.commitIndex)
-      }
+      if raft.isLeader { leaderTerm = raft.term }
+      hasNews =
+        lacksCluster || raft.commitIndex > compared[agent.number] ?? .none
+        || server.appliedIndex >= examined[agent.number] ?? .none
+    }
+    if hasNews, let server = process.machine.server {
+      if lacksCluster { clusters[agent.serverID] = server.region.raft.cluster }
+      let commitIndex = server.raftPosition.commitIndex
+      if commitIndex > compared[agent.number] ?? .none { compareLog(agent, server, through: commitIndex) }
       examineState(agent, server)
     }
+    if let leaderTerm { observeLeader(agent, leaderTerm) }
   }
 
   /// Equal logs must produce equal states, whether a server applied all entries or started from a snapshot.

@@ -129,7 +129,7 @@ extension Simulation {
     guard let item = stream[side].next else { return }
     let agent = agents[stream[side].agent]
     // Another machine at the same address answers for one that is gone, with a reset.
-    let hasSuccessor = agentsByHost[agent.plan.host] !== agent
+    let hasSuccessor = agentsByHost[(side == .dialer ? stream.source : stream.target).host] !== agent
     if agent.isWithoutPower && !hasSuccessor || isCut(from: stream[side.other].agent, to: agent.number) {
       // Resets are not retransmitted; everything else is.
       if case .end(.reset) = item { return stream[side].removeNext() }

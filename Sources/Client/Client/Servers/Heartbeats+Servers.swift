@@ -14,14 +14,16 @@ extension Heartbeats {
       return
     }
     let old = core.servers.listed
-    guard core.servers.replace(with: fresh, using: &effects.random) else {
-      if core.persisted.servers.isEmpty { core.remember(servers: core.servers.listed) }
-      return
+    let hasChanged = core.servers.replace(with: fresh, using: &effects.random)
+    if hasChanged {
+      effects.log.log(
+        .debug, ClientCore.serverLogModule, "new server list",
+        ["new": Self.text(core.servers.listed), "old": Self.text(old)])
     }
-    effects.log.log(
-      .debug, ClientCore.serverLogModule, "new server list",
-      ["new": Self.text(core.servers.listed), "old": Self.text(old)])
-    core.remember(servers: core.servers.listed)
+    // A server without a leader may only be cut off from the others, so its list takes none out of the memory.
+    let kept = ServerList.unique(core.servers.listed + (leader.isEmpty ? core.persisted.servers : []))
+    let remembered = Array(kept.prefix(ServerInfo.listCountMax))
+    if hasChanged || Set(remembered) != Set(core.persisted.servers) { core.remember(servers: remembered) }
   }
 
   private static func text(_ list: [SocketAddress]) -> String { list.map(\.description).joined(separator: ",") }
