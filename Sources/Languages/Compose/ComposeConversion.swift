@@ -22,6 +22,10 @@ public struct ComposeHost {
   /// Anybody who may deploy in the namespace can have written it, so it gives only values: it stands in for a file of
   /// variables or a secret, reads no variable of `environment`, and chooses no file, service or variable.
   public var remembered: (String) -> String? = { _ in nil }
+  /// The application that this conversion is to replace, which may be empty. Nil if the job is not being released.
+  public var running: ComposeRunning?
+  /// The item of the job's variable in which the job finds a secret, given the secret's name and value.
+  public var secretItem: (_ name: String, _ value: String) -> String = { name, _ in name }
   /// The namespace that the user works in, if one is set. A token limited to it mounts only `NAMESPACE--*`.
   public var namespace = ""
   /// Why the ingress would refuse a Traefik tag; nil if it would not.
@@ -118,10 +122,18 @@ public struct ComposeConversion {
   public let variablePath: String
   public let secrets: [Secret]
   public let volumes: [Volume]
+  public let mounts: [ComposeMount]
+  /// The values of `-host` that apply: those given, or else the running version's.
+  public let hosts: [String]
   public let builds: [Build]
   public let routes: [Route]
   /// What was left out or works differently, each as `compose.yaml:12, 30: sentence`.
   public let notes: [String]
+
+  /// The template of a file whose content is an item of the variable at `path`.
+  public static func template(reading item: String, at path: String) -> String {
+    "{{ with nomadVar `\(path)` }}{{ .\(item) }}{{ end }}"
+  }
 
   /// Merges `paths` as `docker compose -f` does; a folder stands for the files that Compose would find in it.
   /// `name` replaces the project's name. `hosts`, each `[SERVICE[:PORT]=]NAME`, replace the host names in the files.

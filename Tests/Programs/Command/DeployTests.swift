@@ -1,3 +1,4 @@
+import Compose
 import Foundation
 import HTTP
 import Testing
@@ -10,21 +11,19 @@ import Testing
     -> ApplicationSecrets
   {
     var next = ApplicationSecrets(items: items ?? last.items, origins: last.origins)
-    next.choose("KEY", value: value, running: last.applied(to: "${secret.job.KEY}"))
+    next.running = [last.chosen["KEY"] ?? "KEY"]
+    next.choose("KEY", value: value)
     return next
   }
 
   @Test func `a changed secret leaves the former version its value, until no version reads that`() {
     var second = release("b", after: release("a", after: ApplicationSecrets()))
-    #expect(
-      second.applied(to: "${secret.job.KEY} {{ .KEY }} {{ .KEYS }}") == "${secret.job.KEY__2} {{ .KEY__2 }} {{ .KEYS }}"
-    )
+    #expect(second.chosen == ["KEY": "KEY__2"])
     #expect(release("b", after: second).changes.isEmpty)
     #expect(release("a", after: second).chosen == ["KEY": "KEY"])
-    #expect(ApplicationSecrets(origins: second.origins).following("{{ .KEY__2 }}").chosen == second.chosen)
-    second.prune(keeping: "${secret.job.KEY}")
+    second.prune(keeping: ["KEY"])
     #expect(second.items == ["KEY": "a", "KEY__2": "b"])
-    second.prune(keeping: "")
+    second.prune(keeping: [])
     #expect(second.items == ["KEY__2": "b"])
   }
 
@@ -40,8 +39,20 @@ import Testing
   @Test(arguments: [true, false]) func `only a checkout that has the file brings a reverted secret back`(hasFile: Bool)
   {
     var reverted = release("b", after: release("a", after: ApplicationSecrets()))
-    reverted.choose("KEY", value: "b", isRemembered: !hasFile, running: "${secret.job.KEY}")
+    reverted.running = ["KEY"]
+    reverted.choose("KEY", value: "b", isRemembered: !hasFile)
     #expect(reverted.chosen == ["KEY": hasFile ? "KEY__2" : "KEY"])
+  }
+
+  @Test func `a job file reads the generations that the running job reads`() {
+    let template = ComposeConversion.template(reading: "KEY", at: "nomad/jobs/shop")
+    let task: JSONValue = [
+      "Secrets": [["Name": "job"]], "Env": ["A": "x${secret.job.KEY}y"], "Config": ["args": ["{{ .KEY }}"]],
+      "Templates": [["EmbeddedTmpl": .string(template)]],
+    ]
+    let job = JobView(json: ["ID": "shop", "TaskGroups": [["Tasks": [task]]]])
+    let text = SecretReferences.redirecting(job) { $0 + "__2" }.text()
+    #expect(text.contains("x${secret.job.KEY__2}y") && text.contains(".KEY__2 }}") && text.contains("{{ .KEY }}"))
   }
 
   @Test func `last words include the error that a long trace follows`() {
@@ -104,15 +115,19 @@ import Testing
   @Test(arguments: [("store", "db", "-name store"), ("shop", "wiki", "seems to be another application")])
   func `a folder's name neither copies nor replaces an application`(job: String, group: String, error: String) throws {
     let summary = JSONValue.object(JSONObject(members: [.init(name: group, value: ["Running": 1])]))
-    let agent = try deploy(["/v1/jobs": [["ID": .string(job), "Type": "service", "JobSummary": ["Summary": summary]]]])
-    #expect(agent.errors.contains(error) && agent.writes.isEmpty, "\(agent.errors)")
+    let agent = try deploy([
+      "/v1/jobs": [["ID": .string(job), "Type": "service", "JobSummary": ["Summary": summary]]],
+      "/v1/job/\(job)/versions": ["Versions": [["TaskGroups": [["Name": .string(group)]]]]],
+    ])
+    #expect(agent.errors.contains(error), "\(agent.errors)")
+    #expect(agent.writes.allSatisfy { $0.target == "/v1/images/resolve" })
   }
 
   @Test(arguments: [("running", "still running migrate"), ("complete", "somebody else has changed")])
   func `the second of two deploys registers nothing`(status: String, error: String) throws {
     let agent = try deploy([
       "/v1/job/shop/versions": [
-        "Versions": [["TaskGroups": [["Name": "web", "Meta": ["nomadd_after": "migrate:completed"]]]]]
+        "Versions": [["TaskGroups": [["Name": "db", "Meta": ["nomadd_after": "migrate:completed"]]]]]
       ],
       "/v1/job/shop/allocations": [["TaskGroup": "migrate", "DesiredStatus": "run", "ClientStatus": .string(status)]],
     ])

@@ -10,6 +10,15 @@ extension ComposeConverter {
     var isSecret = false
     /// Its name under the file's `secrets` or `configs`.
     var name: String?
+    /// The running version's template, if this machine lacks the file.
+    var kept: ComposeMount.File?
+  }
+
+  /// What becomes of a path of the host.
+  private enum Fate {
+    case volume
+    case files([MountedFile])
+    case leftOut(note: String)
   }
 
   /// The limits for one mount, well below those for a task's templates and for a job.
@@ -18,12 +27,7 @@ extension ComposeConverter {
   /// Call it in the order in which the services start, because the first user of a volume fills it.
   func readMounts(of service: ComposeService) throws {
     secrets.begin(service.name)
-    let entries = service["volumes"]?.elements ?? []
-    let targets = entries.map { ($0["target"]?.text ?? $0.text?.fields(":").prefix(2).last ?? "").normalizedPath }
-    // Of two mounts at one path, that of the later file counts.
-    for (index, entry) in entries.enumerated() where targets.lastIndex(of: targets[index]) == index {
-      try read(entry, at: targets[index], for: service)
-    }
+    for (entry, target) in volumeEntries(of: service) { try read(entry, at: target, for: service) }
     for entry in service["tmpfs"]?.elements ?? [] {
       let (target, options) = try entry.string().cut(at: ":")
       if options != nil { note("The options of this tmpfs are left out.", at: entry) }
@@ -32,35 +36,61 @@ extension ComposeConverter {
     for kind in ["secrets", "configs"] {
       for entry in service[kind]?.elements ?? [] { try read(entry, of: kind, for: service) }
     }
+    mountNestedVolumes(of: service)
     if service.isDatabase, !service.isStep, service.mounts.isEmpty {
       note("\(service.name) has no volume, so an update or a stop deletes its data.", at: service.value)
     }
   }
 
+  /// Of two mounts at one path, that of the later file counts.
+  func volumeEntries(of service: ComposeService) -> [(value: ComposeValue, target: String)] {
+    let entries = service["volumes"]?.elements ?? []
+    let targets = entries.map { ($0["target"]?.text ?? $0.text?.fields(":").prefix(2).last ?? "").normalizedPath }
+    return entries.indices.filter { targets.lastIndex(of: targets[$0]) == $0 }.map { (entries[$0], targets[$0]) }
+  }
+
+  private static func options(of entry: ComposeValue) -> [String] {
+    (entry.text?.fields(":") ?? []).dropFirst(2).flatMap { $0.fields(",") }
+  }
+
+  /// Nil for a tmpfs, and for a volume without a name.
+  func mountEntry(_ entry: ComposeValue, at target: String, for service: ComposeService) -> ComposeMountEntry? {
+    let parts = entry.text?.fields(":") ?? []
+    let isReadOnly = entry["read_only"]?.isTrue ?? Self.options(of: entry).contains("ro")
+    let type = entry["type"]?.text
+    guard type != "tmpfs", let given = entry["source"]?.text ?? (parts.count > 1 ? parts[0] : nil) else { return nil }
+    let isPath = type == "bind" || given.first.map("./~".contains) == true
+    let path = isPath ? host.absolute(given, from: entry.place.base) : nil
+    return ComposeMountEntry(
+      service: service, value: entry, target: target, source: path.map { source($0, written: given, entry) } ?? given,
+      path: path, isReadOnly: isReadOnly)
+  }
+
+  /// See `ComposeMount.source`.
+  private func source(_ path: String, written: String, _ entry: ComposeValue) -> String {
+    if path.isWithin(entry.place.base) || written.first == "." { return "./" + host.relative(path) }
+    return written.first == "~" ? written.normalizedPath : path
+  }
+
   private func read(_ entry: ComposeValue, at target: String, for service: ComposeService) throws {
     guard target.hasPrefix("/") else { throw entry.expected("SOURCE:TARGET, with an absolute path as the target") }
-    let parts = entry.text?.fields(":") ?? []
-    let options = parts.dropFirst(2).flatMap { $0.fields(",") }
-    let isReadOnly = entry["read_only"]?.isTrue ?? options.contains("ro")
-    let type = entry["type"]?.text
-    if type == "tmpfs" { return service.tmpfs.append((target, try entry["tmpfs"]?["size"]?.byteCount())) }
-    guard let source = entry["source"]?.text ?? (parts.count > 1 ? parts[0] : nil) else {
+    if entry["type"]?.text == "tmpfs" { return service.tmpfs.append((target, try entry["tmpfs"]?["size"]?.byteCount())) }
+    guard let parsed = mountEntry(entry, at: target, for: service) else {
       return note("A volume without a name is left out. If it holds data, name it.", at: entry)
     }
-    if type == "bind" || source.first.map("./~".contains) == true {
-      return try bind(host.absolute(source, from: entry.place.base), at: target, isReadOnly, entry, for: service)
-    }
+    if let path = parsed.path { return try bind(path, parsed) }
+    let (source, isReadOnly) = (parsed.source, parsed.isReadOnly)
     guard let declared = project.root["volumes"]?.peek(source) else {
       throw ComposeError("Declare \(source) under the file's volumes, or write ./\(source).", at: entry.place)
     }
     for key in ["name", "external"] { declared[key]?.dismiss() }
     if declared.peek("driver")?.text == "local" { declared["driver"]?.dismiss() }
     note("This volume is the application's own. What Docker has under its name is not copied.", at: declared)
-    let volume = mount(source, named: source, at: target, isReadOnly, for: service)
+    let volume = mount(source, at: target, isReadOnly, for: service)
     if let given = declared.peek("name"), let text = given.text {
       note("The name \(text) is not used. The data is in \(name(of: volume)), which its key decides.", at: given)
     }
-    let wantsCopy = entry["volume"]?["nocopy"]?.isTrue != true && !options.contains("nocopy")
+    let wantsCopy = entry["volume"]?["nocopy"]?.isTrue != true && !Self.options(of: entry).contains("nocopy")
     guard wantsCopy, !isReadOnly, service.count > 0 else { return }
     if volume.isSeeded {
       // A volume that this service has already written to would not be filled.
@@ -77,19 +107,23 @@ extension ComposeConverter {
 
   // MARK: Volumes
 
-  private func mount(
-    _ source: String, named: String, at target: String, _ isReadOnly: Bool, for service: ComposeService
-  )
-    -> ComposeVolume
-  {
-    let label = (named.slug.isEmpty ? "data" : named.slug).unlike(volumes.map(\.label))
-    let volume = volumes.first { $0.source == source } ?? ComposeVolume(source: source, label: label)
-    if volume.label == label { volumes.append(volume) }
+  @discardableResult
+  func mount(_ source: String, at target: String, _ isReadOnly: Bool, for service: ComposeService) -> ComposeVolume {
+    let known = volumes.first { $0.source == source }
+    let volume = known ?? ComposeVolume(source: source, label: labels[source, default: source.slug])
+    if known == nil { volumes.append(volume) }
+    list(source, at: target, isReadOnly, label: volume.label, for: service)
     if !isReadOnly, !service.mounts.contains(where: { $0.volume === volume && !$0.isReadOnly }) {
       volume.writers += service.count
     }
     service.mounts.append((volume, target, isReadOnly))
     return volume
+  }
+
+  private func list(_ source: String, at target: String, _ isReadOnly: Bool, label: String?, for service: ComposeService) {
+    var mount = ComposeMount(service: service.name, target: target)
+    (mount.source, mount.isReadOnly, mount.label) = (source, isReadOnly, label)
+    mounts.append(mount)
   }
 
   func name(of volume: ComposeVolume) -> String {
@@ -131,40 +165,84 @@ extension ComposeConverter {
 
   // MARK: Paths of the host
 
-  private func bind(
-    _ path: String, at target: String, _ isReadOnly: Bool, _ entry: ComposeValue, for service: ComposeService
-  ) throws {
-    let shown = host.relative(path)
-    let isOwn = path.isWithin(entry.place.base) || (entry["source"] ?? entry).text?.first == "."
-    guard isOwn || !Self.belongsToSystem(path) else {
-      return note(
-        "\(path) is left out. It needs volumes { enabled = true } on the clients, and volumes in config.",
-        at: entry)
+  private func bind(_ path: String, _ entry: ComposeMountEntry) throws {
+    let (service, value, shown) = (entry.service, entry.value, host.relative(path))
+    var fate = fate(of: path, entry, isNested: false)
+    if labels[entry.source] != nil {
+      // A version may have the same source as files in one service, and as a volume in another.
+      let wasSent = host.running?.mounts.contains {
+        $0.service == service.name && $0.target == entry.target && $0.label == nil
+      }
+      let wasVolume = host.running?.mounts.contains { $0.service == service.name && $0.label == labels[entry.source] }
+      if wasVolume == true || (wasSent != true && !isSourceCode(path, of: service)) { fate = .volume }
     }
+    switch fate {
+    case .leftOut(let text): note(text, at: value)
+    case .files(let files):
+      if files[0].kept != nil {
+        note("\(shown) is not here, so that of the running version is used.", at: value)
+      } else if host.entry(path) != .missing {
+        try (value["source"] ?? value).requireLocalChoice(of: "a file")
+      }
+      if !entry.isReadOnly { note("This is sent with the job, so what the container changes in it is lost.", at: value) }
+      list(entry.source, at: entry.target, entry.isReadOnly, label: nil, for: service)
+      send(files, from: path, to: entry.target, entry.isReadOnly, for: service)
+    case .volume:
+      let volume = mount(entry.source, at: entry.target, entry.isReadOnly, for: service)
+      note("\(shown) is the volume \(name(of: volume)), which starts without this machine's files.", at: value)
+    }
+  }
+
+  /// `isNested` says that a folder above or below the entry's is a volume.
+  func wantsVolume(_ entry: ComposeMountEntry, isNested: Bool) -> Bool {
+    guard let path = entry.path else { return true }
+    return if case .volume = fate(of: path, entry, isNested: isNested) { true } else { false }
+  }
+
+  private func isSourceCode(_ path: String, of service: ComposeService) -> Bool {
+    context(of: service)?.isWithin(path) == true
+  }
+
+  /// The guess for a path that is no volume yet.
+  private func fate(of path: String, _ entry: ComposeMountEntry, isNested: Bool) -> Fate {
+    let (shown, target) = (host.relative(path), entry.target)
+    guard entry.isOwn || !Self.belongsToSystem(path) else {
+      return .leftOut(
+        note: "\(path) is left out. It needs volumes { enabled = true } on the clients, and volumes in config.")
+    }
+    if isSourceCode(path, of: entry.service) {
+      return .leftOut(note: "The mount of the source code is left out, so the image has to contain it.")
+    }
+    if let kept = keptFiles(for: path, entry.source, at: target, of: entry.service) { return .files(kept) }
     let found = host.entry(path)
-    let isData = Self.seemsData(path, at: target) && (!isReadOnly || found == .missing)
+    let isData = Self.seemsData(path, at: target) && (!entry.isReadOnly || found == .missing || isNested)
     let isFolder = if case .folder = found { true } else { false }
-    let context = context(of: service)
-    if context?.isWithin(path) == true {
-      return note("The mount of the source code is left out, so the image has to contain it.", at: entry)
+    if !isFolder || (entry.isOwn && !isData), let files = files(at: path), !files.isEmpty { return .files(files) }
+    let hasExtension = path.lastComponent.dropLast(2).contains(".") && target.lastComponent.contains(".")
+    if case .file = found {
+      return .leftOut(note: "\(shown) is left out: it is no text of at most 1 MiB. Put it in the image or a volume.")
+    } else if found == .missing, hasExtension, !isData {
+      return .leftOut(note: "\(shown) is left out, because it does not exist.")
+    } else if isFolder, !isData, context(of: entry.service).map(path.isWithin) == true, files(at: path) == nil {
+      return .leftOut(note: "\(shown) is left out as a part of the source code, so the image has to contain it.")
     }
-    if !volumes.contains(where: { $0.source == path }) {
-      if !isFolder || (isOwn && !isData), let files = files(at: path), !files.isEmpty {
-        if found != .missing { try (entry["source"] ?? entry).requireLocalChoice(of: "a file") }
-        if !isReadOnly { note("This is sent with the job, so what the container changes in it is lost.", at: entry) }
-        return send(files, from: path, to: target, isReadOnly, for: service)
-      }
-      let hasExtension = path.lastComponent.dropLast(2).contains(".") && target.lastComponent.contains(".")
-      if case .file = found {
-        return note("\(shown) is left out: it is no text of at most 1 MiB. Put it in the image or a volume.", at: entry)
-      } else if found == .missing, hasExtension, !isData {
-        return note("\(shown) is left out, because it does not exist.", at: entry)
-      } else if isFolder, !isData, context.map(path.isWithin) == true, files(at: path) == nil {
-        return note("\(shown) is left out as a part of the source code, so the image has to contain it.", at: entry)
-      }
+    return .volume
+  }
+
+  /// The running version's files from a source of which this machine has none. Docker leaves an empty folder there.
+  private func keptFiles(for path: String, _ source: String, at target: String, of service: ComposeService)
+    -> [MountedFile]?
+  {
+    let sent = (host.running?.mounts ?? []).filter { !$0.files.isEmpty }
+    let here = sent.first { $0.service == service.name && $0.target == target && ["", source].contains($0.source) }
+    guard let mount = here ?? sent.first(where: { $0.source == source }), host.substitute(for: path) == nil,
+      host.entry(path) == .missing || files(at: path)?.isEmpty == true
+    else { return nil }
+    return mount.files.map {
+      MountedFile(
+        path: path + $0.suffix, text: $0.text, isExecutable: $0.isExecutable, isSecret: $0.secret != nil,
+        name: $0.secret, kept: $0)
     }
-    let volume = mount(path, named: isOwn ? shown : path.lastComponent, at: target, isReadOnly, for: service)
-    note("\(shown) is the volume \(name(of: volume)), which starts without this machine's files.", at: entry)
   }
 
   private static func belongsToSystem(_ path: String) -> Bool {
@@ -218,6 +296,13 @@ extension ComposeConverter {
     try declared["environment"]?.requireLocalChoice(of: "a variable")
     try (entry["source"] ?? entry).requireLocalChoice(of: "one of the \(kind)")
     let text = declared["content"]?.text ?? declared["environment"]?.text.flatMap { project.variables.values[$0] }
+    let target = host.absolute(entry["target"]?.text ?? name, from: kind == "secrets" ? "/run/secrets" : "/")
+    let key = path.map { source($0, written: declared["file"]?.text ?? "", declared) } ?? kind + ":" + name
+    list(key, at: target, true, label: nil, for: service)
+    if let path, let kept = keptFiles(for: path, key, at: target, of: service) {
+      note("\(host.relative(path)) is not here, so that of the running version is used.", at: declared)
+      return send(kept, from: path, to: target, true, for: service)
+    }
     guard var files = path.flatMap(files(at:)) ?? text.map({ [MountedFile(text: $0)] }) else {
       let source = path.map { "\(host.relative($0)) is missing, or is no small text file" } ?? "it has no value here"
       throw ComposeError("\(service.name) needs \(name), but \(source). Give it a file.", at: declared.place)
@@ -226,7 +311,6 @@ extension ComposeConverter {
       files[index].isSecret = true
     }
     if files.count == 1 { files[0].name = name }
-    let target = host.absolute(entry["target"]?.text ?? name, from: kind == "secrets" ? "/run/secrets" : "/")
     send(files, from: path ?? "", to: target, true, for: service)
   }
 
@@ -239,7 +323,7 @@ extension ComposeConverter {
     let place = (folder + target.lastComponent).unlike(service.binds.map { $0.cut(at: ":").head })
     service.binds.append("\(place):\(target)\(isReadOnly ? ":ro" : "")")
     let areAlike = files.allSatisfy { file in
-      !file.isSecret && !file.text.isEmpty && file.isExecutable == files[0].isExecutable
+      file.kept == nil && !file.isSecret && !file.text.isEmpty && file.isExecutable == files[0].isExecutable
         && file.path?.lastComponent.first != "." && !file.text.contains("[[nomad")
     }
     if areAlike, case .folder(let names) = host.entry(root), !names.contains(".git") {
@@ -271,7 +355,12 @@ extension ComposeConverter {
     if file.text.isEmpty { return template.set("data", "{{/* empty */}}") }
     if file.isSecret {
       let index = secrets.store(file.text, as: name)
-      return template.set("data", "{{ with nomadVar `\(variablePath)` }}{{ .\(secrets.items[index].name) }}{{ end }}")
+      let item = item(of: secrets.items[index].name)
+      return template.set("data", ComposeConversion.template(reading: item, at: variablePath))
+    }
+    if let kept = file.kept {
+      template.set("left_delimiter", kept.delimiter)
+      return template.set("data", kept.text)
     }
     if file.text.contains("{{") {
       var delimiter = "[[nomad"

@@ -86,7 +86,7 @@ extension ComposeConverter {
   }
 
   private func referring(_ quoted: String) -> String {
-    secrets.resolving(quoted) { name, _ in "${secret.job.\(name)}" }
+    secrets.resolving(quoted) { name, _ in "${secret.job.\(item(of: name))}" }
   }
 
   private func quoteForDriver(_ text: String) -> String { referring(JobText.quoteForDriver(text)) }

@@ -9,6 +9,9 @@ final class ComposeConverter {
   /// The services that the ingress and the clients replace.
   let replaced: [ComposeService]
   var volumes: [ComposeVolume] = []
+  /// By source, the label of its volume.
+  var labels: [String: String] = [:]
+  var mounts: [ComposeMount] = []
   var routes: [ComposeConversion.Route] = []
   var secrets = ComposeSecrets()
   private var notes: ComposeNotes
@@ -34,7 +37,12 @@ final class ComposeConverter {
     self.project = project
     self.notes = notes
     self.host = host
-    let all = try project.services.map { try ComposeService($0.name, $0.value, project: project.name) }
+    var all = try project.services.map { try ComposeService($0.name, $0.value, project: project.name) }
+    // The order decides who fills a volume, and how secrets are named. So a release does not take it from the file.
+    if let running = host.running, !(PlantedBugs.areCompiledIn && running.followsOrderOfFile) {
+      func rank(_ one: ComposeService) -> (Int, String) { (running.services.firstIndex(of: one.name) ?? .max, one.name) }
+      all.sort { rank($0) < rank($1) }
+    }
     services = all.filter { !$0.isProxy && !$0.managesContainers }
     replaced = all.filter { $0.isProxy || $0.managesContainers }
     guard !services.isEmpty else {
@@ -48,13 +56,21 @@ final class ComposeConverter {
 
   func service(_ name: String) -> ComposeService? { services.first { $0.name == name } }
 
+  /// The item of the variable that holds a stored secret.
+  func item(of secret: String) -> String {
+    host.secretItem(secret, secrets.items.first { $0.name == secret }?.value ?? "")
+  }
+
   func conversion(hosts: [String]) throws -> ComposeConversion {
     secrets.ordinaryWords.formUnion([project.name] + services.flatMap { [$0.name, $0.repository] })
     for (name, value) in project.variables.uses { secrets.learn(name, value) }
     for (name, text) in services.flatMap({ $0.map("environment") }) { secrets.learn(name, text) }
     for service in services { try readDependencies(of: service) }
+    chooseVolumes()
     for service in try startOrder() { try readMounts(of: service) }
-    for (name, entry) in try ComposeRouting(services: services).assign(hosts) {
+    let routing = ComposeRouting(services: services, running: hosts.isEmpty ? host.running : nil)
+    let hosts = hosts.isEmpty ? routing.rememberedOptions : hosts
+    for (name, entry) in try routing.assign(hosts) {
       note("\(name) is not served, because a -host of this or an earlier deploy replaces every x-host.", at: entry)
     }
     retireBypassedProxies()
@@ -73,16 +89,18 @@ final class ComposeConverter {
       body.append(groups)
     }
     return ComposeConversion(
-      name: project.name, job: try Self.formatted(job), variablePath: variablePath,
+      name: project.name, job: try formatted(job), variablePath: variablePath,
       secrets: secrets.items.map { .init(name: $0.name, value: $0.value, readers: $0.readers.sorted()) },
       volumes: try volumes.map {
         .init(
-          name: name(of: $0), specification: try Self.formatted(specification(of: $0)),
+          name: name(of: $0), specification: try formatted(specification(of: $0)),
           companion: companion(of: $0).map(name))
-      }, builds: builds, routes: routes.distinct, notes: notes.lines)
+      }, mounts: mounts, hosts: hosts, builds: builds, routes: routes.distinct, notes: notes.lines)
   }
 
-  private static func formatted(_ body: JobText) throws -> String {
+  private func formatted(_ body: JobText) throws -> String {
+    // Nobody reads the text of a release.
+    guard host.running == nil else { return body.text }
     do throws(JobFileError) {
       return String(decoding: try Layout.formatted(Array(body.text.utf8), name: "job"), as: UTF8.self)
     } catch {

@@ -3,6 +3,8 @@ import Base
 /// Gives the host names of `-host` and `x-host` to services and ports.
 struct ComposeRouting {
   let services: [ComposeService]
+  /// Nil if the options are new.
+  let running: ComposeRunning?
   private typealias Choice = (service: ComposeService, port: Int)
 
   /// The usual ports of TLS, SSH, mail, DNS, databases and brokers, to which no plain HTTP is sent unless asked for.
@@ -10,6 +12,23 @@ struct ComposeRouting {
     21, 22, 25, 53, 110, 143, 389, 443, 465, 587, 636, 993, 995, 1025, 1883, 2222, 3306, 5432, 5672, 6379, 8443, 9443,
     11211, 27017,
   ]
+
+  /// The running version's options, in which a service that has been renamed has its new name.
+  var rememberedOptions: [String] {
+    guard let running else { return [] }
+    return running.hosts.map { option in
+      let (head, tail) = option.cut(at: "=")
+      let (former, port) = head.cut(at: ":")
+      guard let name = tail, !services.contains(where: { $0.name == former }) else { return option }
+      let new = services.filter { !running.services.contains($0.name) && !$0.isStep }
+      let heirs = new.count == 1 ? new : new.filter { listens($0, on: running.routes[name.lowercased()]?.port) }
+      return heirs.count == 1 ? heirs[0].name + (port.map { ":" + $0 } ?? "") + "=" + name : option
+    }
+  }
+
+  private func listens(_ service: ComposeService, on port: Int?) -> Bool {
+    service.bindings.contains { $0.targets[0] == port }
+  }
 
   /// Sets each service's `hosts`. Any `options`, each `[SERVICE[:PORT]=]NAME`, replace all names of `x-host`.
   /// - Returns: The names of `x-host` that the options have thereby dropped, each with its entry in the file.
@@ -44,7 +63,13 @@ struct ComposeRouting {
       let all = services.map(\.name).joined(separator: ", ")
       throw ComposeError("-host \(option) names no service. There are: \(all).", at: nil)
     }
-    let known = inFile.filter { choice in named.contains { $0 === choice.service } }
+    var known = inFile.filter { choice in named.contains { $0 === choice.service } }
+    // A name stays where it leads, also if another service or port would now be the better guess.
+    if known.isEmpty, let route = running?.routes[name], named.allSatisfy(\.traefikLabels.isEmpty) {
+      let same = named.filter { $0.name == route.service }
+      let heirs = same.isEmpty ? named.filter { running?.services.contains($0.name) == false } : same
+      known = heirs.filter { listens($0, on: route.port) }.map { ($0, route.port) }
+    }
     return (
       try choose(among: named, port: target?.tail, preferring: known, at: nil) { "-host \($0):\($1)=\(name)" }, name
     )

@@ -1,183 +1,214 @@
 import Base
 import Compose
 import HTTP
-import IngressRecords
 import JobFile
-import Workload
 
-/// A job with everything that it needs, as a checkout describes it, and what the cluster has of it. Reading it changes
-/// nothing.
+/// The machine that an application is read from. A test gives it files that are in memory.
+struct Workplace {
+  var host: ComposeHost
+  var files: JobFileSystem
+  var identity = CheckoutIdentity()
+  /// The name of the token; empty without ACLs.
+  var token = ""
+  /// Whether the folder lasts only for this deploy, as an archive's and that of a CI run do.
+  var isPipeline = false
+  /// Those of the given paths in the checkout that Git has, each with whether it is unmodified. Nil outside Git.
+  var tracked: ([String]) throws -> [String: Bool]? = { _ in nil }
+}
+
+/// A job with everything that it needs, as a checkout describes it in view of what runs.
 struct Application {
-  let name: String
-  let client: APIClient
-  /// The stored versions of the job, the current one first.
-  let versions: [JobView]
-  var record: ApplicationRecord
   /// What this release is made from.
   var inputs: ApplicationRecord.Inputs
+  var origin = ReleaseOrigin()
   var submitted = SubmittedJob(job: JSONObject(), submission: .null)
-  var variable: GuardedVariable
   var secrets = ApplicationSecrets()
-  var volumes: ApplicationVolumes
+  /// The secrets that this checkout would replace or drop, although another has set them.
+  private(set) var foreignSecrets: [String] = []
+  /// The mounts of a Compose file.
+  private(set) var mounts: [ComposeMount] = []
+  /// The texts for `volume create`, each with a name for messages.
+  var volumeFiles: [(name: String, bytes: [UInt8])] = []
   var builds: [ImageBuild] = []
   var notes: [String] = []
+  /// The files that were read, and those of them that are outside the folder.
+  private(set) var files: [String] = []
+  private(set) var outsideFiles: [String] = []
+  /// The files that this checkout lacks, and that the cluster remembers.
+  private(set) var rememberedFiles: [String] = []
   private(set) var isCompose = false
+  /// Whether what runs comes from this checkout's repository; nil if that is unknown.
+  let hasSameRepository: Bool?
 
-  var current: JobView? { versions.first }
-  /// Whether any release has succeeded.
-  var hasRun: Bool { versions.contains(where: \.stable) }
-  var path: String { "/v1/job/" + name.percentEncoded() }
+  var job: JobView { submitted.view }
 
-  private init(named name: String, _ checkout: Checkout, _ client: APIClient) throws {
-    self.name = name
-    self.client = client
-    let history = try client.getIfPresent("/v1/job/\(name.percentEncoded())/versions", as: JobVersionsView.self)
-    versions = history?.versions ?? []
-    record = try ApplicationRecord(of: name, client)
-    inputs = record.inputs
-    if !checkout.repository.isEmpty { inputs.repository = checkout.repository }
-    variable = GuardedVariable(path: "nomad/jobs/" + name)
-    volumes = try ApplicationVolumes(client)
-  }
-
-  /// Nil after printing what is wrong with a job file.
-  static func read(_ checkout: Checkout, _ client: APIClient) throws -> Application? {
-    func isYAML(_ path: String) -> Bool { path.hasSuffix(".yaml") || path.hasSuffix(".yml") }
-    let call = checkout.invocation
-    let jobFiles = checkout.names.filter { $0.hasSuffix(".nomad.hcl") || $0.hasSuffix(".nomad") }
-    let usual = ComposeOutline.usualFiles.first(where: checkout.names.contains)
-    var paths = checkout.paths.isEmpty && usual == nil ? jobFiles : checkout.paths
-    if paths.isEmpty, usual == nil {
-      throw ClientError(text: "this folder has neither a compose.yaml nor a *.nomad.hcl; name the file to deploy")
-    }
-    if paths.allSatisfy(isYAML) {
-      var application = try Application(named: ApplicationName.find(checkout, client), checkout, client)
-      if paths.isEmpty { paths = try application.rememberedPaths(usual: usual, call) }
-      if paths.isEmpty, let usual, !jobFiles.isEmpty, !application.record.variable.exists {
-        paths = [usual] + jobFiles
-      } else if paths.allSatisfy(isYAML) {
-        try application.readCompose(paths, call)
-        return application
-      }
-    }
-    guard paths.count == 1 else {
-      throw ClientError(text: "name one of \(paths.joined(separator: ", ")), as in: nomad deploy \(paths[0])")
-    }
-    if let flag = [FlagName.name, .host].first(where: call.flags.isGiven) {
-      throw ClientError(text: "-\(flag.rawValue) is for Compose files; give the job file a variable, and use -var")
-    }
-    guard let submitted = SubmittedJob.read(call, path: paths[0]), let own = submitted.client(call) else { return nil }
-    var application = try Application(named: submitted.id, checkout, own)
-    application.inputs.paths = paths
-    application.submitted = submitted
-    try application.keepGenerations()
-    try application.readNeighbors(checkout)
-    return application
-  }
-
-  /// The files of the last release, for a command that names none. Others can write the record, so it may only choose
-  /// between the folder's Compose file and the job file that has the application's name.
-  private func rememberedPaths(usual: String?, _ call: Invocation) throws -> [String] {
-    let paths = inputs.paths
-    guard !paths.isEmpty, paths.allSatisfy(call.system.exists) else { return [] }
-    if paths.count == 1, paths[0] == usual || paths[0] == name + ".nomad.hcl" { return paths }
-    let former = paths.joined(separator: ", ").withoutControls()
-    throw ClientError(text: "the last release was made from \(former); name the files that you want to deploy")
+  private init(paths: [String], identity: CheckoutIdentity, _ running: RunningApplication) {
+    inputs = running.record.inputs
+    inputs.paths = paths
+    hasSameRepository = identity.hasSameRepository(as: running.origin.identity)
+    // An archive does not know its repository, and so does not change it.
+    let isSame = hasSameRepository != false
+    origin.identity = isSame ? running.origin.identity : identity
+    origin.identity.place = identity.place
+    if !identity.repository.isEmpty { origin.identity.repository = identity.repository }
+    if !identity.firstCommit.isEmpty { origin.identity.firstCommit = identity.firstCommit }
+    inputs.repository = origin.identity.repository
+    if !isSame { (inputs.privateFiles, inputs.variables) = ([:], []) }
   }
 
   /// A job file from `job init -from` names each secret's first item, which a release may have superseded.
-  private mutating func keepGenerations() throws {
-    guard let current, !record.secretOrigins.isEmpty else { return }
-    let text = ApplicationSecrets(origins: record.secretOrigins).following(current.json.text()).applied(
-      to: submitted.view.json.text())
-    submitted.job = try JSONValue(parsing: Array(text.utf8)).object ?? submitted.job
-  }
-
-  /// Reads the volume files and the Dockerfile beside a job file.
-  private mutating func readNeighbors(_ checkout: Checkout) throws {
-    let call = checkout.invocation
-    for file in checkout.names where file.hasSuffix("volume.hcl") {
-      try volumes.describe(call.system.read(file), file: file, call)
+  init(jobFile: SubmittedJob, path: String, identity: CheckoutIdentity, _ running: RunningApplication) {
+    self.init(paths: [path], identity: identity, running)
+    files = [path]
+    submitted = jobFile
+    guard let current = running.current, !running.record.secretOrigins.isEmpty else { return }
+    let read = SecretReferences.items(of: current).filter { running.record.secretOrigins[$0] != nil }.sorted()
+    let job = SecretReferences.redirecting(job) { name in
+      read.first { ApplicationSecrets.secret(of: $0) == name } ?? name
     }
-    guard checkout.names.contains("Dockerfile") else { return }
-    let own = Set(submitted.view.images).filter {
-      ImageReference.canonical($0)?.split(separator: "/").last?.hasPrefix(name + ":") == true
-    }
-    guard let image = own.first, own.count == 1 else {
-      return notes.append("The Dockerfile is not built. That needs one image with the job's name, such as \(name):1.")
-    }
-    builds = [ImageBuild(image: image, arguments: ["build", "-t", image, "."])]
+    submitted.job = job.object ?? submitted.job
   }
 
   // MARK: Compose
 
-  private mutating func readCompose(_ paths: [String], _ call: Invocation) throws {
-    if let flag = [FlagName.var, .varFile].first(where: call.flags.isGiven) {
-      throw ClientError(text: "-\(flag.rawValue) is for job files; a Compose file takes its variables from .env")
-    }
+  /// No `paths` stand for the folder. `hosts` is nil unless `-host` is given.
+  init(compose paths: [String], hosts: [String]?, at workplace: Workplace, _ running: RunningApplication) throws {
+    self.init(paths: paths, identity: workplace.identity, running)
     isCompose = true
-    inputs.paths = paths
-    if call.flags.isGiven(.host) { inputs.hosts = call.flags.strings(.host).filter { !$0.isEmpty } }
-    variable = try GuardedVariable(reading: variable.path, client)
-    let conversion = try convert(paths.isEmpty ? ["."] : paths, call)
-    notes = conversion.notes
-    builds = conversion.builds.map { ImageBuild(image: $0.image, arguments: $0.arguments, environment: $0.environment) }
-
-    secrets = ApplicationSecrets(items: variable.items, origins: record.secretOrigins)
-    let running = current?.json.text() ?? ""
-    let absent = inputs.privateFiles.filter { !call.system.exists($0.key) }.values
-    for secret in conversion.secrets {
-      let isRemembered = absent.contains { $0.contains(secret.value) }
-      secrets.choose(secret.name, value: secret.value, isRemembered: isRemembered, running: running)
-    }
-    secrets.noteDropped(from: running)
-    for volume in conversion.volumes { try volumes.describe(Array(volume.specification.utf8), file: volume.name, call) }
-
-    let text = secrets.applied(to: conversion.job)
-    var request = JobFileRequest(name: name, bytes: Array(text.utf8), random: RandomSource(seed: 0))
-    request.files = call.system.files
-    switch request.parseWithIgnoredKeys() {
-    case .failure(let error): throw ClientError(text: error.commandText(file: "the converted job"))
-    case .success(let parsed): submitted.job = parsed.job
-    }
-    try requireOwnHostNames()
-  }
-
-  /// Converts the files, with the last release's private files in place of those that this checkout lacks.
-  private mutating func convert(_ paths: [String], _ call: Invocation) throws -> ComposeConversion {
-    let disk = ComposeCommand.host(for: call)
-    let remembered = inputs.privateFiles
+    let disk = workplace.host
     func key(_ path: String) -> String { String(path.trimmingPrefix(disk.directory + "/")) }
-    var texts: [String: String] = [:]
+    let remembered = inputs.privateFiles
+    var (local, recalled): ([String: String], [String: String]) = ([:], [:])
     var host = disk
     // Whoever deploys first, the volumes get names that the namespace's deployers may mount.
-    host.namespace = volumes.namespace
+    host.namespace = running.namespace
+    host.running = running.forCompose
+    if hosts != nil || hasSameRepository == false { host.running?.hosts = [] }
     host.read = { path in
       let bytes = disk.read(path)
-      texts[key(path)] = bytes.map { String(decoding: $0, as: UTF8.self) }
+      local[key(path)] = bytes.map { String(decoding: $0, as: UTF8.self) }
       return bytes
     }
     host.remembered = { path in
-      texts[key(path)] = remembered[key(path)]
+      recalled[key(path)] = remembered[key(path)]
       return remembered[key(path)]
     }
-    try requireVariables(ComposeOutline.variables(paths, name: name, on: host))
+    let given = paths.isEmpty ? ["."] : paths
+    try requireVariables(ComposeOutline.variables(given, name: running.name, on: host), running)
     // So far, only Compose files and files of variables have been read.
-    let variableFiles = texts.keys.filter { !$0.hasSuffix(".yaml") && !$0.hasSuffix(".yml") }
-    let conversion = try ComposeConversion.convert(paths, name: name, hosts: inputs.hosts, on: host)
-    let values = Set(conversion.secrets.map(\.value))
-    inputs.privateFiles = texts.filter { variableFiles.contains($0.key) || values.contains($0.value) }
-    for file in inputs.privateFiles.keys.sorted() where !call.system.exists(file) {
-      call.console.print("==> \(file) is not here, so that of the last release is used")
+    let variableFiles = Set(local.keys).union(recalled.keys).filter { !$0.hasSuffix(".yaml") && !$0.hasSuffix(".yml") }
+
+    let stored = ApplicationSecrets(
+      items: running.variable.items, origins: running.record.secretOrigins, owners: running.record.secretOwners,
+      running: running.current.map(SecretReferences.items) ?? [])
+    let absent = remembered.filter {
+      disk.entry($0.key.hasPrefix("/") ? $0.key : disk.directory + "/" + $0.key) == .missing
     }
-    return conversion
+    func isRemembered(_ value: String) -> Bool { absent.values.contains { $0.contains(value) } }
+    host.secretItem = { name, value in
+      if running.has(.renewsSecrets) { return "\(name)__\(running.versions.count + 2)" }
+      return stored.item(for: name, value: value, isRemembered: isRemembered(value))
+    }
+    let conversion = try ComposeConversion.convert(given, name: running.name, hosts: hosts ?? [], on: host)
+    submitted.job = try Self.parse(conversion, workplace.files)
+    take(conversion)
+    files = local.keys.filter { variableFiles.contains($0) || $0.hasSuffix(".yaml") || $0.hasSuffix(".yml") }.sorted()
+    let values = Set(conversion.secrets.map(\.value))
+    inputs.privateFiles = local.merging(recalled) { own, _ in own }
+      .filter { variableFiles.contains($0.key) || values.contains($0.value) }
+    rememberedFiles = inputs.privateFiles.keys.filter { local[$0] == nil }.sorted()
+
+    secrets = stored
+    for secret in conversion.secrets {
+      secrets.choose(secret.name, value: secret.value, isRemembered: isRemembered(secret.value))
+    }
+    let tracked = try workplace.tracked(local.keys.filter { !$0.hasPrefix("/") }.sorted())
+    let committed = local.filter { tracked?[$0.key] ?? (tracked == nil && inputs.privateFiles[$0.key] == nil) }
+    let own = local.filter { committed[$0.key] == nil }.map(\.value)
+    claim(conversion.secrets, own: own, committed: Array(committed.values), workplace, running)
+    for (path, _) in local where !path.hasPrefix("/") && inputs.privateFiles[path] == nil {
+      let isUntracked = tracked.map { $0[path] == nil } ?? running.origin.untracked.contains("./" + path)
+      if isUntracked, isSent("./" + path) { origin.untracked.insert("./" + path) }
+    }
+    origin.untracked.formUnion(running.origin.untracked.filter { local[String($0.dropFirst(2))] == nil && isSent($0) })
+  }
+
+  private static func parse(_ conversion: ComposeConversion, _ files: JobFileSystem) throws -> JSONObject {
+    var request = JobFileRequest(
+      name: conversion.name, bytes: Array(conversion.job.utf8), random: RandomSource(seed: 0))
+    request.files = files
+    switch request.parse() {
+    case .failure(let error): throw ClientError(text: error.commandText(file: "the converted job"))
+    case .success(let job): return job
+    }
+  }
+
+  private mutating func take(_ conversion: ComposeConversion) {
+    notes = conversion.notes
+    builds = conversion.builds.map { ImageBuild(image: $0.image, arguments: $0.arguments, environment: $0.environment) }
+    volumeFiles = conversion.volumes.map { ($0.name, Array($0.specification.utf8)) }
+    (inputs.hosts, origin.hosts, mounts) = (conversion.hosts, conversion.hosts, conversion.mounts)
+    for var mount in mounts {
+      mount.label = nil
+      origin.mounts.insert(mount)
+    }
+  }
+
+  /// Whether the job has the file that is spelled as this source.
+  func isSent(_ file: String) -> Bool {
+    mounts.contains { mount in
+      guard mount.label == nil, mount.source == file || mount.encloses(file) else { return false }
+      let group = job.taskGroups.first { $0.name == mount.service }
+      let files = group?.mounts(ofJob: job.id, secrets: [:]).first { $0.target == mount.target }?.files ?? []
+      return files.contains { mount.source + $0.suffix == file }
+    }
+  }
+
+  /// Finds the `foreignSecrets`, and makes this checkout an owner of the values that it sets. A pipeline has another
+  /// folder each time, so its token stands for it, and it also becomes an owner by bringing the value that runs.
+  ///
+  /// `committed` has the texts of the files that every clone has, and `own` those of the other files.
+  private mutating func claim(
+    _ all: [ComposeConversion.Secret], own: [String], committed: [String], _ workplace: Workplace,
+    _ running: RunningApplication
+  ) {
+    let shell = Set(workplace.host.environment.values)
+    let pipeline = "token:" + ApplicationSecrets.hash(workplace.token).prefix(16)
+    let isPipeline = workplace.isPipeline || all.contains { shell.contains($0.value) }
+    let names: Set = [workplace.identity.place, isPipeline ? pipeline : "", ApplicationSecrets.everybody]
+    let formerFiles = running.record.inputs.privateFiles.values
+    let blanked = secrets.dropped.filter { item in
+      guard let value = secrets.items[item] else { return false }
+      let isInFiles = inputs.privateFiles.values.contains { $0.contains(value) }
+      return formerFiles.contains { $0.contains(value) } && !isInFiles
+    }
+    // 0.2.0 has not recorded who set a secret, but each version knows the token that released it.
+    let hasReleased = running.versions.contains { $0.submittedBy == workplace.token }
+    foreignSecrets = (secrets.replaced + blanked).filter { item in
+      secrets.owners[item].map(names.isDisjoint) ?? !hasReleased
+    }.map(ApplicationSecrets.secret)
+    for secret in all {
+      guard let item = secrets.chosen[secret.name] else { continue }
+      var added: Set<String> = []
+      if shell.contains(secret.value) || own.contains(where: { $0.contains(secret.value) }) {
+        if workplace.isPipeline || shell.contains(secret.value) { added.insert(pipeline) }
+        if !secrets.running.contains(item) || secrets.owners[item] == nil { added.insert(workplace.identity.place) }
+      } else if committed.contains(where: { $0.contains(secret.value) }) {
+        added.insert(ApplicationSecrets.everybody)
+      } else if running.variable.items[item] == nil {
+        // The value is put together, or quoted in its file.
+        added = [workplace.isPipeline ? pipeline : workplace.identity.place]
+      }
+      added.remove("")
+      if !added.isEmpty { secrets.owners[item, default: []].formUnion(added) }
+    }
   }
 
   /// Refuses to blank a setting, or to give a secret its default, because this shell lacks a variable.
-  private mutating func requireVariables(_ all: [ComposeOutline.Variable]) throws {
+  private mutating func requireVariables(_ all: [ComposeOutline.Variable], _ running: RunningApplication) throws {
     let lost = all.filter { one in
       guard !one.isSet else { return false }
-      guard record.variable.exists else { return one.value.isEmpty && variable.items[one.name] != nil }
+      guard running.record.variable.exists else { return one.value.isEmpty && running.variable.items[one.name] != nil }
       return inputs.variables.contains(one.name) && (one.value.isEmpty || one.isSecret)
     }
     if let first = lost.first {
@@ -188,49 +219,4 @@ struct Application {
     }
     inputs.variables = Set(all.filter(\.isSet).map(\.name)).sorted()
   }
-
-  /// Refuses a copy that would get a share of the original's visitors.
-  private func requireOwnHostNames() throws {
-    let added = submitted.view.routes.subtracting(current?.routes ?? [])
-    guard !added.isEmpty else { return }
-    for other in try client.jobs(otherThan: name) where !other.stop {
-      guard let rule = other.routes.intersection(added).map(\.rule).min() else { continue }
-      throw ClientError(text: "the job \(other.id) has the route \(rule); give \(name) a name of its own with -host")
-    }
-  }
-}
-
-extension JobView {
-  /// The images of the containers, as written.
-  var images: [String] { taskGroups.flatMap(\.tasks).compactMap(\.image) }
-
-  /// The tags of each service that asks the ingress for routes.
-  var routeTags: [[String]] {
-    taskGroups.flatMap { $0.services + $0.tasks.flatMap(\.services) }.map(\.tags).filter(TraefikTags.asksForRoutes)
-  }
-
-  /// The rows of a plan for the routes that come and go.
-  func routeChanges(from former: JobView?) -> [[String]] {
-    let old = former?.routerRules ?? []
-    return routerRules.symmetricDifference(old).sorted().map { ["route", $0, old.contains($0) ? "removed" : "new"] }
-  }
-
-  /// Equal rules conflict only at the same priority. A maintenance page relies on that.
-  fileprivate struct Route: Hashable {
-    let rule: String
-    let priority: String?
-  }
-
-  fileprivate var routes: Set<Route> {
-    let all = routeTags.flatMap { tags -> [Route] in
-      let pairs = tags.map(TraefikTags.split)
-      return pairs.filter { $0.key.hasSuffix(".rule") }.map { key, rule in
-        let priorityKey = String(key.dropLast("rule".count)) + "priority"
-        return Route(rule: rule, priority: pairs.last { $0.key == priorityKey }?.value)
-      }
-    }
-    return Set(all)
-  }
-
-  private var routerRules: Set<String> { Set(routes.map(\.rule)) }
 }

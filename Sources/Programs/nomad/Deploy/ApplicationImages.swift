@@ -11,8 +11,8 @@ struct ImageBuild {
   /// The secret build arguments, which would be visible to all users in `arguments`.
   var environment: [String: String] = [:]
 
-  /// Builds the image, and pushes it unless the cluster has that build. Returns its digest.
-  func run(as name: String, known: [ImageView], _ client: APIClient, _ call: Invocation) throws -> String {
+  /// Builds the image. Returns its digest, and what is to be pushed unless the cluster has that build.
+  func run(as name: String, known: [ImageView], _ call: Invocation) throws -> (digest: String, saved: SavedImage?) {
     guard let engine = LocalEngine.installed(call).first else {
       throw ClientError(
         text: "\(image) has to be built, which needs docker or podman; install one, or build on a host: "
@@ -32,10 +32,10 @@ struct ImageBuild {
     guard isBuilt else { throw ClientError(text: "the build of \(image) has failed, so nothing was released") }
     let latest = known.first { $0.name == name && $0.isCurrent && $0.copies != 0 }?.blobs.first?.digest
     // Where the ID is the digest, as in Docker's classic store, an unchanged image need not be saved.
-    if let latest, try engine.id(of: tag) == latest { return latest }
+    if let latest, try engine.id(of: tag) == latest { return (latest, nil) }
     let saved = try SavedImage(engine.save(tag), name: name, known: known)
-    if let latest, saved.image.reference.digest == latest { return latest }
-    return try ImageCommands.send(saved, client, call)
+    let digest = saved.image.reference.digest
+    return (digest, digest == latest ? nil : saved)
   }
 }
 
@@ -46,15 +46,20 @@ struct ApplicationImages {
   /// The values for `ImageReference.metaKey`, by canonical name.
   private var builds: [String: String] = [:]
   /// The rows of the plan.
-  private(set) var changes: [[String]] = []
+  private(set) var changes: [DeployPlan.Change] = []
+  /// The builds that have not run yet, each with its canonical name.
+  private(set) var unbuilt: [(name: String, build: ImageBuild)] = []
+  private var unpushed: [SavedImage] = []
+  private let pushed: [ImageView]
+  private let client: APIClient
 
-  /// Asks for the digests that are not known yet, and then builds. A dry run builds nothing.
-  init(for application: Application, _ call: Invocation) throws {
-    let client = application.client
-    let tasks = application.submitted.view.taskGroups.flatMap(\.tasks)
-    let running = application.current?.taskGroups.flatMap(\.tasks) ?? []
+  /// Asks for the digests that are not known yet. Until `build`, each built image is the one that runs.
+  init(for application: Application, replacing current: JobView?, _ client: APIClient, _ call: Invocation) throws {
+    self.client = client
+    let tasks = application.job.taskGroups.flatMap(\.tasks)
+    let running = current?.taskGroups.flatMap(\.tasks) ?? []
     // Nomad's agents have no pushed images, which matters only if there is one to push.
-    let pushed: [ImageView] =
+    pushed =
       application.builds.isEmpty
       ? try client.getIfPresent("/v1/images", as: JSONValue.self)?.views("Images") ?? []
       : try ImageCommands.images(client)
@@ -80,26 +85,35 @@ struct ApplicationImages {
       let text =
         digest.isEmpty
         ? "not pinned: no digest was found; -pull asks again" : "\(former == nil ? "pinned" : "upgraded") to \(short)"
-      changes.append(["image", image, text])
+      changes.append(.init("image", image, text))
     }
     for build in application.builds {
       guard let name = ImageReference.canonical(build.image) else {
         throw ClientError(text: "\(build.image) cannot be the name of a build; use one such as myapp:1")
       }
-      let former = running.map(\.pushedBuild).first { $0.hasPrefix(name + "@") }
-      if call.flags.bool(.dryRun) {
-        builds[name] = former
-        changes.append(["image", name, "not built in a dry run; a new build replaces those who run it"])
-        continue
-      }
-      let digest = try build.run(as: name, known: pushed, client, call)
-      let text = ImageReference(namespace: client.namespace, name: name, digest: digest).text
-      builds[name] = text
-      guard text != former else { continue }
-      let earlier = application.versions.first { $0.taskGroups.flatMap(\.tasks).map(\.pushedBuild).contains(text) }
-      let returning = earlier.map { "the build of version \($0.version) returns" }
-      changes.append(["image", name, returning ?? "new build \(digest.prefix(12))"])
+      builds[name] = running.map(\.pushedBuild).first { $0.hasPrefix(name + "@") }
+      unbuilt.append((name, build))
+      changes.append(.init("image", name, "to be built; a new build replaces those who run it"))
     }
+  }
+
+  /// Runs the builds on this machine. That changes nothing in the cluster.
+  mutating func build(versions: [JobView], _ call: Invocation) throws {
+    for (name, build) in unbuilt {
+      let (digest, saved) = try build.run(as: name, known: pushed, call)
+      if let saved { unpushed.append(saved) }
+      changes.removeAll { $0.name == name }
+      let text = ImageReference(namespace: client.namespace, name: name, digest: digest).text
+      guard builds.updateValue(text, forKey: name) != text else { continue }
+      let earlier = versions.first { $0.taskGroups.flatMap(\.tasks).map(\.pushedBuild).contains(text) }
+      let returning = earlier.map { "the build of version \($0.version) returns" }
+      changes.append(.init("image", name, returning ?? "new build \(digest.prefix(12))"))
+    }
+    unbuilt = []
+  }
+
+  func push(_ call: Invocation) throws {
+    for saved in unpushed { _ = try ImageCommands.send(saved, client, call) }
   }
 
   /// Has a node ask the registry, since it has the logins, and this machine may have no engine. Empty if the image has
@@ -166,5 +180,5 @@ extension TaskView {
     }
   }
 
-  fileprivate var pushedBuild: String { json["Meta"]?.text(ImageReference.metaKey) ?? "" }
+  var pushedBuild: String { json["Meta"]?.text(ImageReference.metaKey) ?? "" }
 }

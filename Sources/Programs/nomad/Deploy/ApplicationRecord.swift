@@ -8,7 +8,11 @@ struct GuardedVariable {
   /// "0" if the variable does not exist.
   private var index = "0"
 
-  init(path: String) { self.path = path }
+  init(path: String, items: [String: String] = [:]) {
+    self.path = path
+    self.items = items
+    index = items.isEmpty ? "0" : "1"
+  }
 
   init(reading path: String, _ client: APIClient) throws {
     self.path = path
@@ -36,19 +40,19 @@ struct GuardedVariable {
 /// job's `meta` would show secrets, restart every group when it changes, and be gone while the data is still there.
 ///
 /// Every deployer of the namespace can write it, and the next deploy may run with far more rights. So it holds only
-/// values; see `ComposeHost.remembered`.
+/// values; see `ComposeHost.remembered`. What has to follow a revert is in `ReleaseOrigin`.
 struct ApplicationRecord {
   /// What the last release was made from.
   struct Inputs {
     /// The Compose files, or the job file.
     var paths: [String] = []
-    /// The values of `-host`.
+    /// The values of `-host`. This and `repository` count only for a version without a `ReleaseOrigin`.
     var hosts: [String] = []
     /// The texts of the files that are not usually committed, such as `.env`, by their paths in the checkout.
     var privateFiles: [String: String] = [:]
     /// The names of the variables that were set.
     var variables: [String] = []
-    /// See `Checkout.repository`.
+    /// See `CheckoutIdentity.repository`.
     var repository = ""
     /// By image.
     var digests: [String: String] = [:]
@@ -61,6 +65,13 @@ struct ApplicationRecord {
   var volumes: [String] = []
   /// For each item of the job's variable, the hash of the value that the files had for it.
   var secretOrigins: [String: String] = [:]
+  /// For each item of the job's variable, who may replace it without a question: the places of checkouts, the tokens of
+  /// pipelines, or `ApplicationSecrets.everybody`.
+  var secretOwners: [String: Set<String>] = [:]
+  /// By label, the source of each volume that any release has mounted, so that no other source gets its data.
+  var sources: [String: String] = [:]
+  /// A deploy that leaves the job as it is makes no version. So its `ReleaseOrigin` is here, with the job's index.
+  var amendment: (index: Int64, comment: String) = (0, "")
   private(set) var variable: GuardedVariable
 
   private static let prefix = "nomadd-deploy/"
@@ -68,34 +79,49 @@ struct ApplicationRecord {
   init(of job: String, _ client: APIClient) throws {
     // A job's ID may have characters that a path may not.
     let name = job.percentEncoded().replacing(".", with: "%2E").replacing("%", with: "~")
-    let stored = try GuardedVariable(reading: Self.prefix + name, client)
-    func list(_ key: String) -> [String] { stored.items[key, default: ""].split(separator: "\n").map(String.init) }
+    self.init(try GuardedVariable(reading: Self.prefix + name, client))
+  }
+
+  init(_ stored: GuardedVariable) {
+    func lines(_ text: String?) -> [String] { (text ?? "").split(separator: "\n").map(String.init) }
     func map(_ prefix: String) -> [String: String] {
       var result: [String: String] = [:]
-      for (key, text) in stored.items where key.hasPrefix(prefix) { result[String(key.trimmingPrefix(prefix))] = text }
+      for (key, text) in stored.items where key.hasPrefix(prefix) { result[String(key.dropFirst(prefix.count))] = text }
       return result
     }
+    let items = stored.items
     variable = stored
     inputs = Inputs(
-      paths: list("paths"), hosts: list("hosts"), privateFiles: map("file:"), variables: list("variables"),
-      repository: stored.items["repository", default: ""], digests: map("image:"), notes: list("notes"))
-    volumes = list("volumes")
+      paths: lines(items["paths"]), hosts: lines(items["hosts"]), privateFiles: map("file:"),
+      variables: lines(items["variables"]), repository: items["repository", default: ""], digests: map("image:"),
+      notes: lines(items["notes"]))
+    volumes = lines(items["volumes"])
     secretOrigins = map("secret:")
+    secretOwners = map("owners:").mapValues { Set(lines($0)) }
+    sources = map("source:")
+    amendment = (Int64(items["origin-index", default: ""]) ?? 0, items["origin", default: ""])
+  }
+
+  /// The items to store. Those that a later version has added stay as they are.
+  var items: [String: String] {
+    let maps = [
+      "file:": inputs.privateFiles, "image:": inputs.digests, "secret:": secretOrigins, "source:": sources,
+      "owners:": secretOwners.mapValues { $0.sorted().joined(separator: "\n") },
+    ]
+    var items = variable.items.filter { item in !maps.keys.contains { item.key.hasPrefix($0) } }
+    for (prefix, map) in maps {
+      for (key, text) in map { items[prefix + key] = text }
+    }
+    let lists = [
+      "paths": inputs.paths, "hosts": inputs.hosts, "variables": inputs.variables, "notes": inputs.notes,
+      "volumes": volumes, "repository": [inputs.repository], "origin": [amendment.comment],
+      "origin-index": ["\(amendment.index)"],
+    ]
+    return items.merging(lists.mapValues { $0.joined(separator: "\n") }) { _, new in new }
   }
 
   /// Returns false if somebody else has written the record since it was read.
-  mutating func write(_ client: APIClient) throws -> Bool {
-    let lists = [
-      "paths": inputs.paths, "hosts": inputs.hosts, "variables": inputs.variables, "notes": inputs.notes,
-      "volumes": volumes,
-    ]
-    var items = lists.mapValues { $0.joined(separator: "\n") }
-    items["repository"] = inputs.repository
-    for (prefix, map) in [("file:", inputs.privateFiles), ("image:", inputs.digests), ("secret:", secretOrigins)] {
-      for (key, text) in map { items[prefix + key] = text }
-    }
-    return try variable.write(items, client)
-  }
+  mutating func write(_ client: APIClient) throws -> Bool { try variable.write(items, client) }
 }
 
 extension ClientError {

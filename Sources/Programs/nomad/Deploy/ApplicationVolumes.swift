@@ -4,6 +4,7 @@ import HTTP
 /// Makes the host volumes that a job mounts and the cluster lacks. It never makes a second one of a name.
 struct ApplicationVolumes {
   private let client: APIClient
+  private let namespace: String
   /// The namespace's dynamic host volumes.
   private(set) var existing: [VolumeView]
   private var specifications: [String: RequestBody<VolumeField>] = [:]
@@ -11,19 +12,21 @@ struct ApplicationVolumes {
   /// The existing volumes that lack a capability, each with it added.
   private var widened: [RequestBody<VolumeField>] = []
   /// The rows of the plan.
-  private(set) var changes: [[String]] = []
+  private(set) var changes: [DeployPlan.Change] = []
 
-  init(_ client: APIClient) throws {
+  /// Finds out what `provide` has to do. That changes nothing.
+  init(for application: Application, _ running: RunningApplication, _ client: APIClient, _ call: Invocation) throws {
     self.client = client
+    namespace = running.namespace
     existing = try VolumeKind.host.list(client)
+    for (name, bytes) in application.volumeFiles { try describe(bytes, file: name, call) }
+    try plan(for: application.job, replacing: running.current, hasRun: running.hasRun)
   }
-
-  var namespace: String { client.namespace.isEmpty ? "default" : client.namespace }
 
   private func exists(_ name: String) -> Bool { existing.contains { $0.name == name } }
 
   /// Takes a file of `volume create`. Those of CSI volumes are left to that command.
-  mutating func describe(_ bytes: [UInt8], file: String, _ call: Invocation) throws {
+  private mutating func describe(_ bytes: [UInt8], file: String, _ call: Invocation) throws {
     do throws(SpecificationFile.Failure) {
       let content = try SpecificationFile.content(bytes, name: file, call, guessesJSON: true)
       guard content.text("type") == "host" else { return }
@@ -33,8 +36,7 @@ struct ApplicationVolumes {
     }
   }
 
-  /// Finds out what `provide` has to do.
-  mutating func plan(for job: JobView, replacing current: JobView?, hasRun: Bool) throws {
+  private mutating func plan(for job: JobView, replacing current: JobView?, hasRun: Bool) throws {
     missing = job.hostVolumes.filter { !exists($0) }
     if !missing.isEmpty {
       // A volume may also stand in a client's configuration.
@@ -53,9 +55,9 @@ struct ApplicationVolumes {
       guard let twin = current?.hostVolumes.first(where: { twins.contains($0) && exists($0) }) else { continue }
       throw ClientError(text: "\(name) would be a new, empty volume; to keep the data, write source = \(twin.quoted)")
     }
-    changes = missing.map { ["volume", $0, "new"] }
+    changes = missing.map { .init("volume", $0, "new") }
     for name in current?.hostVolumes ?? [] where !job.hostVolumes.contains(name) {
-      changes.append(["volume", name, "no longer mounted; its data stays"])
+      changes.append(.init("volume", name, "no longer mounted; its data stays"))
     }
     for stub in existing where job.hostVolumes.contains(stub.name) {
       guard let wanted = specifications[stub.name].map({ VolumeView(json: $0.json) }) else { continue }
@@ -68,7 +70,7 @@ struct ApplicationVolumes {
       var body = RequestBody<VolumeField>(editing: volume.json.without("Allocations", "HostPath", "State"))
       body[.requestedCapabilities] = (volume.requestedCapabilities + lacking).json
       widened.append(body)
-      changes.append(["volume", stub.name, "gets " + lacking.map(\.accessMode).joined(separator: ", ")])
+      changes.append(.init("volume", stub.name, "gets " + lacking.map(\.accessMode).joined(separator: ", ")))
     }
   }
 

@@ -9,8 +9,7 @@ struct Checkout {
   private(set) var paths: [String] = []
   /// Empty outside Git.
   private(set) var commit = ""
-  /// The remote's `owner/name` and the folder in it, which are the same in every clone. Empty if unknown.
-  private(set) var repository = ""
+  private(set) var identity = CheckoutIdentity()
   /// Where an archive was unpacked.
   private var temporary: String?
   private let call: Invocation
@@ -85,15 +84,31 @@ struct Checkout {
   }
 
   private mutating func askGit() throws {
+    // Each line has a letter, because any of them may be missing. A shallow clone does not know its first commit.
     let script = """
-      git describe --always --dirty --abbrev=40 --exclude='*' && git config remote.origin.url &&
-      git rev-parse --show-prefix
+      echo "m$(uname -n) $(cat /etc/machine-id) $(id -u) $(pwd -P)"
+      commit=$(git describe --always --dirty --abbrev=40 --exclude='*') || exit
+      echo "c$commit"; echo "r$(git config remote.origin.url)"; echo "p$(git rev-parse --show-prefix)"
+      $(git rev-parse --is-shallow-repository) || echo "f$(git rev-list --first-parent --max-parents=0 HEAD)"
       """
     let lines = try invocation.capture(["sh", "-c", script], isQuiet: true).lines
-    commit = lines.first ?? ""
-    guard lines.count > 1 else { return }
+    func line(_ letter: Character) -> String { String(lines.first { $0.first == letter }?.dropFirst() ?? "") }
+    commit = line("c")
+    identity.place = String(ApplicationSecrets.hash(line("m")).prefix(16))
+    let folder = line("p").isEmpty ? "" : "/" + line("p")
+    if !line("f").isEmpty { identity.firstCommit = line("f") + folder }
+    guard !line("r").isEmpty else { return }
     // The rest of the address differs between SSH and HTTPS, and may hold a token.
-    let name = lines[1].lowercased().split { "/:@".contains($0) }.suffix(2).joined(separator: "/")
-    repository = ([String(name.dropLast(name.hasSuffix(".git") ? 4 : 0))] + lines.dropFirst(2)).joined(separator: "/")
+    let name = line("r").lowercased().split { "/:@".contains($0) }.suffix(2).joined(separator: "/")
+    identity.repository = name.dropLast(name.hasSuffix(".git") ? 4 : 0) + folder
+  }
+
+  /// See `Workplace.tracked`.
+  func tracked(_ paths: [String]) throws -> [String: Bool]? {
+    guard temporary == nil, !commit.isEmpty else { return nil }
+    let words = ["git", "--literal-pathspecs", "-c", "core.quotePath=off", "ls-files", "-t", "-c", "-m", "--"]
+    let run = try invocation.capture(words + paths, isQuiet: true)
+    guard run.code == 0 else { return nil }
+    return Dictionary(try run.lines.map { (String($0.dropFirst(2)), $0.first != "C") }) { $0 && $1 }
   }
 }

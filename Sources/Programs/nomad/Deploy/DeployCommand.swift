@@ -1,22 +1,23 @@
 import Base
 import Flags
 import HTTP
-import History
 import Ingress
 import IngressRecords
 import Workload
 
-/// `nomad deploy`. Until it registers the job, it only adds what no running version reads, and from then on the servers
-/// do the work. So it can be interrupted and repeated anywhere.
+/// `nomad deploy`. It looks, decides on a `DeployPlan`, prints that, asks about its losses, and only then builds, pushes
+/// and writes.
 struct DeployCommand {
-  private var application: Application
-  private let commit: String
+  private let plan: DeployPlan
+  private let images: ApplicationImages
+  private var volumes: ApplicationVolumes
+  private let client: APIClient
   private let call: Invocation
-  private var isChanged = false
 
-  private var client: APIClient { application.client }
-  private var job: JobView { application.submitted.view }
-  private var hasRun: Bool { application.hasRun }
+  private var application: Application { plan.application }
+  private var running: RunningApplication { plan.running }
+  private var job: JobView { plan.job }
+  private var isChanged: Bool { plan.isChanged }
 
   static func make() -> Subcommand {
     Subcommand(
@@ -29,6 +30,7 @@ struct DeployCommand {
           nomad deploy -host shop.example.com
 
         Builds and pushes the images, stores the secrets, makes the missing volumes, and releases what has changed. \
+        It asks before it drops a host name, a file or data, or replaces somebody else's secret or application. \
         With -, the folder is a tar archive on standard input. Not in HashiCorp's Nomad CLI.
         """, essentials: [.host, .name, .pull, .dryRun],
       options: [
@@ -36,66 +38,105 @@ struct DeployCommand {
         Option(.name, .string, "<name>", "The application's name. Another name makes a separate copy."),
         Option(.pull, help: "Upgrade to the images that the tags mean now."),
         Option(.dryRun, help: "Stop after the plan, and build nothing."),
+        Option(.json, help: "Print the plan as JSON, and all else on standard error."),
+        Option(.lose, .strings, "<name>", "Accept the loss that the plan gives this name. Repeatable."),
+        Option(.yes, help: "Accept every loss."),
         Option(.detach, help: "Do not wait for the outcome of the release."),
-        Option(.force, help: "Go on despite a running migration, or another application of this name."),
+        Option(.force, help: "Go on despite a running migration."),
         Option(.verbose, help: "Show the output of builds, all notes, and each changed field."),
       ] + SubmittedJob.options.filter { [FlagName.var, .varFile, .hcl2Strict].map(\.rawValue).contains($0.name) }
     ) { call in
       guard let client = call.client() else { return 1 }
       guard client.namespace != "*" else { return call.failWithUsage("Name one namespace with -namespace") }
       return call.attempt("Error deploying") {
-        guard var command = try plan(client, call) else { return 1 }
+        guard var command = try prepare(client, call) else { return 1 }
         return call.flags.bool(.dryRun) ? 0 : try command.release()
       }
     }
   }
 
-  /// Does all that needs the checkout, and prints the plan. Nil after printing an error.
-  private static func plan(_ client: APIClient, _ call: Invocation) throws -> DeployCommand? {
+  /// Does all that needs the checkout, none of which changes the cluster. Nil after printing why it has stopped.
+  private static func prepare(_ given: APIClient, _ call: Invocation) throws -> DeployCommand? {
+    if call.flags.bool(.json) { call.console.textStream = .error }
     let checkout = try Checkout(call)
     defer { checkout.close() }
     try ChildProgram.requireNoInterruption()
-    guard var application = try Application.read(checkout, client) else { return nil }
-    try application.volumes.plan(
-      for: application.submitted.view, replacing: application.current, hasRun: application.hasRun)
-    let images = try ApplicationImages(for: application, checkout.invocation)
-    application.submitted.job = images.pinned(application.submitted.view)
+    guard let (read, running, client) = try checkout.read(given) else { return nil }
+    var application = read
+    printNotes(of: &application, call)
+    if application.isCompose { try requireOwnHostNames(application.job, running, client) }
+    let volumes = try ApplicationVolumes(for: application, running, client, call)
+    var images = try ApplicationImages(for: application, replacing: running.current, client, call)
     application.inputs.digests = images.digests
-    var command = DeployCommand(application: application, commit: checkout.commit, call: call)
-    try command.printPlan(images.changes + application.secrets.changes + application.volumes.changes)
-    return command
+
+    func decide() throws -> DeployPlan {
+      var pinned = application
+      pinned.submitted.job = images.pinned(application.job)
+      let body: RequestBody<JobRequestField> = [.job: pinned.job.json, .diff: true]
+      let diff = try client.json(client.put(running.path + "/plan", [], body)).as(PlanView.self).diff
+      return DeployPlan(
+        pinned, running, diff: diff, found: images.changes + volumes.changes, unbuilt: images.unbuilt.map(\.name),
+        commit: checkout.commit)
+    }
+    var plan = try decide()
+    print(plan, after: nil, call)
+    if !call.flags.bool(.dryRun) {
+      guard try consents(to: plan.losses, running.name, call) else { return nil }
+      if !images.unbuilt.isEmpty {
+        let earlier = plan
+        try images.build(versions: running.versions, checkout.invocation)
+        plan = try decide()
+        print(plan, after: earlier, call)
+        guard try consents(to: plan.losses.filter { !earlier.losses.contains($0) }, running.name, call) else {
+          return nil
+        }
+      }
+    }
+    return DeployCommand(plan: plan, images: images, volumes: volumes, client: client, call: call)
   }
 
-  private mutating func printPlan(_ others: [[String]]) throws {
-    let body: RequestBody<JobRequestField> = [.job: job.json, .diff: true]
-    let diff = try client.json(client.put(application.path + "/plan", [], body)).as(PlanView.self).diff
-    isChanged = diff.type != "None"
-    let isVerbose = call.flags.bool(.verbose)
+  private static func printNotes(of application: inout Application, _ call: Invocation) {
+    for file in application.rememberedFiles {
+      call.console.print("==> \(file.withoutControls()) is not here, so that of the last release is used")
+    }
     // A note comes once, so that a new one is seen. Its line may move.
     let hashes = application.notes.map { ApplicationSecrets.hash(String($0.drop { $0 != " " }.drop { !$0.isLetter })) }
       .map { String($0.prefix(8)) }
-    for (note, hash) in zip(application.notes, hashes) where isVerbose || !application.inputs.notes.contains(hash) {
+    for (note, hash) in zip(application.notes, hashes)
+    where call.flags.bool(.verbose) || !application.inputs.notes.contains(hash) {
       call.console.print("Note: " + note.withoutControls())
     }
     application.inputs.notes = hashes
-    let groups = diff.taskGroups.map { [application.isCompose ? "service" : "group", $0.name, Self.summary(of: $0)] }
-    let rows = others + job.routeChanges(from: application.current) + (isChanged ? groups : [])
-    let source = commit.isEmpty ? "" : " at \(commit.prefix(8))\(commit.drop(while: \.isHexDigit))"
-    call.console.print("==> Plan for \(application.name)\(source)" + (isChanged ? "" : ": nothing has changed"))
-    if !rows.isEmpty { for line in table(rows).split(separator: "\n") { call.console.print("    " + line) } }
-    if isVerbose, isChanged { call.console.print(JobDiffFormatter(console: call.console, isVerbose: false).text(diff)) }
   }
 
-  private static func summary(of group: DiffView) -> String {
-    switch group.type {
-    case "Added": return "new"
-    case "Deleted": return "removed"
-    case "Edited":
-      let count = group.fields.first { $0.name == "Count" && $0.type == "Edited" }
-      return "changed" + (count.map { ", from \($0.old) to \($0.new) instances" } ?? "")
-    default:
-      let isStarted = group.updates.contains { $0.count > 0 && ($0.name.hasPrefix("create") || $0.name == "canary") }
-      return isStarted ? "started anew" : "unchanged"
+  private static func print(_ plan: DeployPlan, after earlier: DeployPlan?, _ call: Invocation) {
+    if call.flags.bool(.json), earlier == nil {
+      return call.console.print(bytes: Array((plan.json.sorted.text(pretty: true) + "\n").utf8))
+    }
+    for line in plan.lines(after: earlier) { call.console.print(line) }
+    guard call.flags.bool(.verbose), plan.isChanged, plan.unbuilt.isEmpty || call.flags.bool(.dryRun) else { return }
+    call.console.print(JobDiffFormatter(console: call.console, isVerbose: false).text(plan.diff))
+  }
+
+  /// Only a person is asked. A script has to name what it gives up, since it cannot know what a yes would answer.
+  private static func consents(to losses: [DeployLoss], _ job: String, _ call: Invocation) throws -> Bool {
+    let open = losses.filter { !call.flags.strings(.lose).contains($0.name) }
+    guard !open.isEmpty, !call.flags.bool(.yes) else { return true }
+    if call.console.isInputTerminal { return call.confirm("Accept \(open.count == 1 ? "this loss" : "these losses")?") }
+    let options = open.map { "-lose " + $0.name.shellQuoted }.joined(separator: " ")
+    let other = open[0].name == job ? "choose another -name, or " : ""
+    let text =
+      "nothing was changed, because \(open.map(\.text).joined(separator: ", and ")); \(other)to accept that, add "
+    throw ClientError(text: (text + options).withoutControls())
+  }
+
+  /// Refuses a copy that would get a share of the original's visitors.
+  private static func requireOwnHostNames(_ job: JobView, _ running: RunningApplication, _ client: APIClient) throws {
+    let added = job.routes.subtracting(running.current?.routes ?? [])
+    guard !added.isEmpty else { return }
+    for other in try client.jobs(otherThan: job.id) where !other.stop {
+      guard let rule = other.routes.intersection(added).map(\.rule).min() else { continue }
+      throw ClientError(text: "the job \(other.id) has the route \(rule); give \(job.id) a name of its own with -host")
     }
   }
 
@@ -105,47 +146,60 @@ struct DeployCommand {
     try ChildProgram.requireNoInterruption()
     try requireTurn()
     if isChanged { try OrderSupport.require(for: job, client) }
-    let former = application.record.inputs
-    // The record comes first, so that nothing exists of which it does not know.
-    if !hasRun { application.record.inputs = application.inputs }
-    application.record.volumes = Set(application.record.volumes + job.hostVolumes).sorted()
-    if application.isCompose { application.record.secretOrigins = application.secrets.origins }
-    guard try application.record.write(client), try application.variable.write(application.secrets.items, client) else {
-      throw ClientError.overtaken
-    }
-    try application.volumes.provide(for: job, call)
-    let routes = JobRoutes(job, replacing: application.current, client)
-    let reply = try register()
-    // Whoever has written the variable since may need a former generation. The next release tries again.
-    application.secrets.prune(keeping: application.versions.json.text())
-    if application.isCompose, try application.variable.write(application.secrets.items, client) {
-      application.record.secretOrigins = application.secrets.origins
-    }
-    try remember(application.inputs)
+    try images.push(call)
+    let routes = JobRoutes(job, replacing: running.current, client)
+    var stored = running.record.variable
+    let reply = try write(record: &stored)
     if isChanged {
       let warnings = JobWarnings.merging(routes?.warnings ?? [], into: reply.warnings)
       RegistrationOutput.printWarnings(warnings, about: application.isCompose ? nil : application.submitted, call)
     }
     guard !call.flags.bool(.detach) else {
-      call.console.print("The servers release it; see 'nomad job status \(application.name)'.")
+      call.console.print("The servers release it; see 'nomad job status \(running.name)'.")
       return 0
     }
-    let code = ReleaseMonitor.follow(job: application.name, evaluation: reply.evalID, client, call)
+    let code = ReleaseMonitor.follow(job: running.name, evaluation: reply.evalID, client, call)
     guard code != 0 else { return try printAddresses(routes) }
     // A checkout without `.env` must not get the one that has just failed. Without a connection the release may still
     // succeed, and the monitor has said so.
-    let all = (try? client.list(application.path + "/deployments", of: DeploymentView.self)) ?? []
-    if hasRun, all.contains(where: { $0.jobSpecModifyIndex == reply.jobModifyIndex && $0.status == "failed" }) {
-      try remember(former)
+    let all = (try? client.list(running.path + "/deployments", of: DeploymentView.self)) ?? []
+    if running.hasRun, all.contains(where: { $0.jobSpecModifyIndex == reply.jobModifyIndex && $0.status == "failed" }) {
+      var record = ApplicationRecord(stored)
+      record.inputs = running.record.inputs
+      if try !record.write(client) { warnOfOtherDeploy() }
     }
     return code
   }
 
+  /// Carries out the plan's steps.
+  private mutating func write(record: inout GuardedVariable) throws -> WriteReplyView {
+    var variable = running.variable
+    var reply: WriteReplyView?
+    for step in plan.steps {
+      var isWritten = true
+      switch step {
+      case .record(let items): isWritten = try record.write(items, client)
+      case .secrets(let items): isWritten = try variable.write(items, client)
+      case .volumes: try volumes.provide(for: job, call)
+      case .register(let variables): reply = try register(variables: variables)
+      }
+      guard !isWritten else { continue }
+      if reply != nil { warnOfOtherDeploy() }
+      break
+    }
+    guard let reply else { throw ClientError.overtaken }
+    return reply
+  }
+
+  private func warnOfOtherDeploy() {
+    call.console.error("Warning: another change has begun, so the cluster may not remember this deploy's .env.")
+  }
+
   /// Refuses to stop another release's migration halfway. Any other release may be replaced, as by its own mend.
   private func requireTurn() throws {
-    guard isChanged, !call.flags.bool(.force), let current = application.current else { return }
+    guard isChanged, !call.flags.bool(.force), let current = running.current else { return }
     let order = current.order
-    let busy = try client.list(application.path + "/allocations", of: AllocationView.self).first {
+    let busy = try client.list(running.path + "/allocations", of: AllocationView.self).first {
       order.isStep($0.taskGroup) && $0.desiredStatus == "run" && ["pending", "running"].contains($0.clientStatus)
     }
     guard let busy else { return }
@@ -154,30 +208,21 @@ struct DeployCommand {
         + "('nomad alloc logs -f \(busy.id.prefix(8))'), or queue this one behind it with -force")
   }
 
-  private func register() throws -> WriteReplyView {
+  private func register(variables: String) throws -> WriteReplyView {
     var submission = RequestBody<SubmissionField>(editing: application.submitted.submission)
     if application.isCompose {
       // The converted text reads files of the checkout, so the web UI could not run it.
       submission = [.source: .string(JSONValue.object(["Job": job.json]).text(pretty: true)), .format: "json"]
     }
-    if !commit.isEmpty {
-      submission[.variables] = .string(
-        SubmissionView.commitPrefix + commit + "\n" + (submission[.variables]?.string ?? ""))
-    }
+    if !variables.isEmpty { submission[.variables] = .string(variables) }
     let body: RequestBody<JobRequestField> = [
       .job: job.json, .submission: submission.json, .enforceIndex: true,
-      .jobModifyIndex: .integer(application.current?.jobModifyIndex ?? 0),
+      .jobModifyIndex: .integer(running.current?.jobModifyIndex ?? 0),
     ]
     do throws(ClientError) { return try client.json(client.put("/v1/jobs", [], body)).as(WriteReplyView.self) } catch {
       if case .jobIndexConflict = error.code { throw ClientError.overtaken }
       throw error
     }
-  }
-
-  private mutating func remember(_ inputs: ApplicationRecord.Inputs) throws {
-    application.record.inputs = inputs
-    guard try !application.record.write(client) else { return }
-    call.console.error("Warning: another deploy has begun, so the cluster may not remember this one's .env and -host.")
   }
 
   /// Ends with the URLs. Returns 2 if the application runs, but cannot be reached by its names.
@@ -187,12 +232,12 @@ struct DeployCommand {
       if let routes = earlier ?? awaitIngress() {
         if isChanged || !routes.warnings.isEmpty, case let code = routes.confirm(call), code != 0 { return code }
         let overview = try client.getIfPresent("/v1/overview", as: OverviewView.self)
-        let own = overview?.jobs.first { $0.id == application.name && $0.namespace == application.volumes.namespace }
+        let own = overview?.jobs.first { $0.id == running.name && $0.namespace == running.namespace }
         urls = Set(own?.requestedURLs ?? []).sorted()
       } else if application.isCompose {
         let name = job.routeTags.flatMap(TraefikTags.hostNames).first ?? "example.com"
         call.console.error(
-          "\(application.name) runs, but no ingress serves \(name). With a management token, run once: "
+          "\(running.name) runs, but no ingress serves \(name). With a management token, run once: "
             + "nomad ingress init -email YOU -domain \(name)")
         return 2
       }
@@ -220,22 +265,12 @@ struct DeployCommand {
     }
     guard !labels.isEmpty else { return [] }
     var lines: [String] = []
-    for stub in try client.list(application.path + "/allocations", of: AllocationView.self)
+    for stub in try client.list(running.path + "/allocations", of: AllocationView.self)
     where stub.clientStatus == "running" && labels.contains(where: { $0[0] == stub.taskGroup }) {
       let ports = try client.get("/v1/allocation/" + stub.id, as: AllocationView.self).allocatedResources.shared.ports
       lines += ports.filter { labels.contains([stub.taskGroup, $0.label]) }
         .map { "\(stub.taskGroup): port \($0.value) of \(stub.nodeName) (\($0.hostIP))" }
     }
     return Set(lines).sorted()
-  }
-}
-
-extension SubmissionView {
-  /// The commit is a comment among a version's variables, where it changes no task and follows a revert.
-  fileprivate static let commitPrefix = TimelineEntry.commitPrefix
-
-  var commit: String? {
-    guard variables.hasPrefix(Self.commitPrefix) else { return nil }
-    return String(variables.trimmingPrefix(Self.commitPrefix).prefix { $0 != "\n" })
   }
 }

@@ -113,6 +113,7 @@ enum FlagName: String, CustomStringConvertible {
   case localNode = "self"
   case loginToken = "login-token"
   case logLevel = "log-level"
+  case lose
   case m
   case maxNodes = "max-nodes"
   case maxPause = "max-pause"

@@ -48,6 +48,8 @@ struct SubmittedJob {
       call.console.error("Error getting job struct: \(text)")
       return nil
     }
+    // For a command that names the file itself, -json is about its output.
+    let isJSON = path == nil && call.flags.bool(.json)
     let path = path ?? call.arguments.first ?? ""
     let bytes: [UInt8]
     if path == "-" {
@@ -67,7 +69,7 @@ struct SubmittedJob {
     var seed = SystemRandomNumberGenerator()
     var request = JobFileRequest(
       name: String(path.split(separator: "/").last ?? "-"), bytes: bytes, random: RandomSource(seed: seed.next()))
-    request.format = call.flags.bool(.json) ? .api : .language
+    request.format = isJSON ? .api : .language
     request.arguments = call.flags.strings(.var)
     request.environment = call.system.environment()
     request.isStrict = call.flags.bool(.hcl2Strict)

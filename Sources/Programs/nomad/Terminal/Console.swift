@@ -11,6 +11,8 @@ final class Console {
   /// Whether a result could not be written. The command must then fail, but a change that it has begun is finished.
   private(set) var hasLostOutput = false
   var usesColor = false
+  /// Where `print` writes. A command whose result is JSON sends its progress to standard error.
+  var textStream = StandardStream.output
   /// Reads the answer to a prompt: from standard input, or from a test.
   var input: () -> String?
   /// Whether a person types the input, wherever the output goes.
@@ -26,7 +28,7 @@ final class Console {
 
   /// Prints a result.
   func print(_ text: String, terminator: String = "\n") {
-    print(bytes: Array((text + terminator).utf8))
+    print(bytes: Array((text + terminator).utf8), to: textStream)
   }
 
   /// Prints an error or a warning.

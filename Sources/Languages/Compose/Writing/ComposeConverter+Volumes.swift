@@ -1,0 +1,111 @@
+import Base
+
+/// An entry of a service's `volumes` that has a source.
+struct ComposeMountEntry {
+  let service: ComposeService
+  let value: ComposeValue
+  let target: String
+  /// See `ComposeMount.source`.
+  let source: String
+  /// The path on this machine; nil for a named volume.
+  let path: String?
+  let isReadOnly: Bool
+
+  /// Whether the path belongs to the checkout.
+  var isOwn: Bool { source.first == "." }
+  /// The label of its volume, unless another source has that.
+  var usualLabel: String {
+    let slug = (path == nil || isOwn ? source : source.lastComponent).slug
+    return slug.isEmpty ? "data" : slug
+  }
+
+  /// Whether a release could have given this source that label, from whichever folder it was made.
+  func couldHave(_ label: String) -> Bool {
+    let stems = [usualLabel, source.lastComponent.slug]
+    let isNumbered = stems.contains { label.hasPrefix($0 + "-") && UInt(label.dropFirst($0.count + 1)) != nil }
+    return stems.contains(label) || isNumbered || (path != nil && !isOwn && source.slug.hasSuffix("-" + label))
+  }
+}
+
+/// Which sources are volumes, and which volume each one is. That depends neither on the order of the file, nor on what
+/// this machine has at a path that is a volume already.
+extension ComposeConverter {
+  /// Sets `labels`.
+  func chooseVolumes() {
+    let entries = services.flatMap { service in
+      volumeEntries(of: service).compactMap { mountEntry($0.value, at: $0.target, for: service) }
+    }
+    keepRunningVolumes(entries)
+    var new = entries.filter { labels[$0.source] == nil && wantsVolume($0, isNested: false) }
+    // Who reads a folder above or below a volume wants to see that volume, and not this machine's copy.
+    let sources = labels.keys + new.map(\.source)
+    new += entries.filter { entry in
+      labels[entry.source] == nil && sources.contains { $0.isWithin(entry.source) != entry.source.isWithin($0) }
+        && wantsVolume(entry, isNested: true)
+    }
+    let former = host.running?.sources ?? [:]
+    for entry in new.sorted(by: { $0.source < $1.source }) where labels[entry.source] == nil {
+      let own = former.filter { $0.value == entry.source && !labels.values.contains($0.key) }.keys.min()
+      let taken = Array(labels.values) + former.keys
+      let longer = entry.source.fields("/").suffix(2).joined(separator: "-").slug
+      let wanted = taken.contains(entry.usualLabel) && !entry.isOwn && !longer.isEmpty ? longer : entry.usualLabel
+      labels[entry.source] = own ?? wanted.unlike(taken)
+    }
+  }
+
+  private func keepRunningVolumes(_ entries: [ComposeMountEntry]) {
+    let mounts = (host.running?.mounts ?? []).filter { $0.label != nil }
+    for mount in mounts where !mount.source.isEmpty {
+      // The folder may also be mounted as a part of another.
+      let isUsed = entries.contains { entry in
+        entry.source == mount.source || (mount.source.isWithin(entry.source) && wantsVolume(entry, isNested: true))
+      }
+      if isUsed, !labels.values.contains(mount.label ?? "") { labels[mount.source] = mount.label }
+    }
+    // A version may not know its sources, or spell one differently. Then the place of the mount tells, in the same
+    // service or else in one that has been renamed.
+    for isRenamed in [false, true] {
+      for entry in entries where labels[entry.source] == nil {
+        labels[entry.source] =
+          mounts.first { mount in
+            guard let label = mount.label, mount.target == entry.target, !labels.values.contains(label) else {
+              return false
+            }
+            let isSame = isRenamed ? service(mount.service) == nil : mount.service == entry.service.name
+            return isSame && entry.couldHave(label)
+          }?.label
+      }
+    }
+  }
+
+  /// Mounts the volumes of the folders inside a service's folders at their places, so that all see the same files.
+  func mountNestedVolumes(of service: ComposeService) {
+    for outer in mounts where outer.service == service.name && outer.label != nil {
+      for source in labels.keys.sorted() where outer.encloses(source) {
+        let target = (outer.target + "/" + source.dropFirst(outer.source.count)).normalizedPath
+        guard !mounts.contains(where: { $0.service == service.name && $0.target == target }) else { continue }
+        guard !runsApart(source, from: outer, at: target) else {
+          let text = "\(source) stays a volume apart from \(outer.source), where \(service.name) may have other files."
+          note(text, at: service.value)
+          continue
+        }
+        mount(source, at: target, outer.isReadOnly, for: service)
+        // The engine has to make the mount point in the outer volume.
+        guard let index = service.mounts.firstIndex(where: { $0.target == outer.target && $0.isReadOnly }) else {
+          continue
+        }
+        service.mounts[index].isReadOnly = false
+        service.mounts[index].volume.writers += service.count
+        note("\(outer.target) is writable, because \(source) is mounted in it.", at: service.value)
+      }
+    }
+  }
+
+  /// Whether both folders are volumes already, and the service writes to the outer one without seeing the inner one.
+  private func runsApart(_ inner: String, from outer: ComposeMount, at target: String) -> Bool {
+    let running = host.running?.mounts ?? []
+    let own = running.filter { $0.service == outer.service }
+    return running.contains { $0.label == labels[inner] } && !own.contains { $0.target == target }
+      && own.contains { $0.label == outer.label && !$0.isReadOnly }
+  }
+}

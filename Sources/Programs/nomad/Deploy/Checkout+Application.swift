@@ -1,0 +1,86 @@
+import Base
+import Compose
+import HTTP
+import Workload
+
+/// Finds the files that make the application, and reads them and the cluster. That changes nothing.
+extension Checkout {
+  typealias Reading = (application: Application, running: RunningApplication, client: APIClient)
+
+  /// Nil after printing what is wrong with a job file.
+  func read(_ client: APIClient) throws -> Reading? {
+    func isYAML(_ path: String) -> Bool { path.hasSuffix(".yaml") || path.hasSuffix(".yml") }
+    let call = invocation
+    let jobFiles = names.filter { $0.hasSuffix(".nomad.hcl") || $0.hasSuffix(".nomad") }
+    let usual = ComposeOutline.usualFiles.first(where: names.contains)
+    var paths = self.paths.isEmpty && usual == nil ? jobFiles : self.paths
+    if paths.isEmpty, usual == nil {
+      throw ClientError(text: "this folder has neither a compose.yaml nor a *.nomad.hcl; name the file to deploy")
+    }
+    if paths.allSatisfy(isYAML) {
+      let running = try RunningApplication.read(ApplicationName.find(self, client), withSecrets: true, client)
+      if paths.isEmpty { paths = try rememberedPaths(running, usual: usual) }
+      if paths.isEmpty, let usual, !jobFiles.isEmpty, !running.record.variable.exists {
+        paths = [usual] + jobFiles
+      } else if paths.allSatisfy(isYAML) {
+        return (try readCompose(paths, running, client), running, client)
+      }
+    }
+    guard paths.count == 1 else {
+      throw ClientError(text: "name one of \(paths.joined(separator: ", ")), as in: nomad deploy \(paths[0])")
+    }
+    if let flag = [FlagName.name, .host].first(where: call.flags.isGiven) {
+      throw ClientError(text: "-\(flag.rawValue) is for Compose files; give the job file a variable, and use -var")
+    }
+    guard let submitted = SubmittedJob.read(call, path: paths[0]), let own = submitted.client(call) else { return nil }
+    let running = try RunningApplication.read(submitted.id, withSecrets: false, own)
+    var application = Application(jobFile: submitted, path: paths[0], identity: identity, running)
+    try readNeighbors(of: &application)
+    return (application, running, own)
+  }
+
+  /// The files of the last release, for a command that names none. Others can write the record, so it may only choose
+  /// between the folder's Compose file and the job file that has the application's name.
+  private func rememberedPaths(_ running: RunningApplication, usual: String?) throws -> [String] {
+    let paths = running.record.inputs.paths
+    guard !paths.isEmpty, paths.allSatisfy(invocation.system.exists) else { return [] }
+    if paths.count == 1, paths[0] == usual || paths[0] == running.name + ".nomad.hcl" { return paths }
+    let former = paths.joined(separator: ", ").withoutControls()
+    throw ClientError(text: "the last release was made from \(former); name the files that you want to deploy")
+  }
+
+  /// Reads the volume files and the Dockerfile beside a job file.
+  private func readNeighbors(of application: inout Application) throws {
+    for file in names where file.hasSuffix("volume.hcl") {
+      application.volumeFiles.append((file, try invocation.system.read(file)))
+    }
+    guard names.contains("Dockerfile") else { return }
+    let name = application.job.id
+    let own = Set(application.job.images).filter {
+      ImageReference.canonical($0)?.split(separator: "/").last?.hasPrefix(name + ":") == true
+    }
+    guard let image = own.first, own.count == 1 else {
+      return application.notes.append(
+        "The Dockerfile is not built. That needs one image with the job's name, such as \(name):1.")
+    }
+    application.builds = [ImageBuild(image: image, arguments: ["build", "-t", image, "."])]
+  }
+
+  private func readCompose(_ paths: [String], _ running: RunningApplication, _ client: APIClient) throws -> Application
+  {
+    let call = invocation
+    if let flag = [FlagName.var, .varFile].first(where: call.flags.isGiven) {
+      throw ClientError(text: "-\(flag.rawValue) is for job files; a Compose file takes its variables from .env")
+    }
+    var workplace = Workplace(host: ComposeCommand.host(for: call), files: call.system.files, identity: identity)
+    // Without ACLs there is no token, and this request fails.
+    let response = try client.sendUnchecked("GET", "/v1/acl/token/self")
+    if response.status == 200, case let token = try client.json(response), token.text("AccessorID").count == 36 {
+      workplace.token = token.text("Name")
+    }
+    workplace.isPipeline = identity.place.isEmpty || !["", "false", "0"].contains(call.environment("CI") ?? "")
+    workplace.tracked = tracked
+    let hosts = call.flags.isGiven(.host) ? call.flags.strings(.host).filter { !$0.isEmpty } : nil
+    return try Application(compose: paths, hosts: hosts, at: workplace, running)
+  }
+}

@@ -1,0 +1,162 @@
+import Base
+import Compose
+import HTTP
+import Workload
+
+/// Something that a deploy would take from the running application, and that therefore needs a yes.
+struct DeployLoss: Equatable {
+  /// The value of `-lose` that consents to it.
+  let name: String
+  /// A clause without a full stop.
+  let text: String
+
+  static func all(of application: Application, _ running: RunningApplication, diff: DiffView) -> [DeployLoss] {
+    let comparison = Comparison(application, running)
+    var losses = comparison.otherApplication + comparison.names + comparison.volumes + comparison.hiddenFolders
+    losses += comparison.files + comparison.imageVolumes(diff)
+    for name in application.foreignSecrets where !running.has(.overlooksSecret) {
+      losses.append(.init(name: name, text: "the secret \(name), which another checkout has set, would be replaced"))
+    }
+    var seen: Set<String> = []
+    return losses.filter { seen.insert($0.name).inserted }
+  }
+}
+
+/// The running job beside the wanted one.
+private struct Comparison {
+  let application: Application
+  let running: RunningApplication
+  let oldGroups: [TaskGroupView]
+  let newGroups: [TaskGroupView]
+  let mounts: [ComposeMount]
+
+  init(_ application: Application, _ running: RunningApplication) {
+    (self.application, self.running) = (application, running)
+    oldGroups = running.current?.taskGroups ?? []
+    newGroups = application.job.taskGroups
+    mounts = newGroups.flatMap { $0.mounts(ofJob: running.name, secrets: [:]) }
+  }
+
+  /// The groups that continue a running one: that of its name, or else the new ones that run the same program.
+  func heirs(of name: String) -> [String] {
+    if newGroups.contains(where: { $0.name == name }) { return [name] }
+    guard let old = oldGroups.first(where: { $0.name == name }) else { return [] }
+    let built = application.builds.map(\.image)
+    return newGroups.filter { new in
+      guard !oldGroups.contains(where: { $0.name == new.name }) else { return false }
+      guard let (before, after) = old.tasks.first.flatMap({ task in new.tasks.first.map { (task, $0) } }) else {
+        return false
+      }
+      // The name of a build follows that of its service.
+      let areBuilt = !before.pushedBuild.isEmpty && built.contains(after.image ?? "")
+      return before.driver == after.driver && (areBuilt || Self.repository(before) == Self.repository(after))
+    }.map(\.name)
+  }
+
+  private static func repository(_ task: TaskView) -> Substring? {
+    task.image?.prefix { $0 != "@" }.split(separator: "/").last?.prefix { $0 != ":" }
+  }
+
+  var otherApplication: [DeployLoss] {
+    let (old, new) = (running.origin.identity, application.origin.identity)
+    let continued = oldGroups.count { !heirs(of: $0.name).isEmpty }
+    let isAlike = !application.isCompose || oldGroups.isEmpty || continued * 2 > min(oldGroups.count, newGroups.count)
+    guard !(application.hasSameRepository ?? isAlike) else { return [] }
+    let isNamed = !old.repository.isEmpty && old.repository != new.repository
+    let text = isNamed ? "is the application of the repository \(old.repository)" : "seems to be another application"
+    return [.init(name: running.name, text: "the job \(running.name) \(text), and would be replaced")]
+  }
+
+  var names: [DeployLoss] {
+    guard let old = running.current?.backends, !running.has(.overlooksName) else { return [] }
+    let new = application.job.backends
+    return old.keys.filter { new[$0] == nil }.sorted().map { .init(name: $0, text: "\($0) would no longer be served") }
+  }
+
+  private func volume(of mount: ComposeMount, in groups: [TaskGroupView]) -> String? {
+    guard let label = mount.label, let request = groups.first(where: { $0.name == mount.service })?.volumes[label]
+    else {
+      return nil
+    }
+    return request.source
+  }
+
+  /// A volume belongs to the services that write to it. Others may join them, and some of them may go.
+  var volumes: [DeployLoss] {
+    let before = Dictionary(grouping: running.mounts.filter { $0.label != nil }) { volume(of: $0, in: oldGroups) ?? "" }
+    return before.sorted { $0.key < $1.key }.compactMap { name, users in
+      let now = mounts.filter { volume(of: $0, in: newGroups) == name }
+      if now.isEmpty {
+        let text = "the data in \(name) would be left behind, because no service mounts it any more"
+        return running.has(.overlooksLeftVolume) ? nil : DeployLoss(name: name, text: text)
+      }
+      let owners = users.allSatisfy(\.isReadOnly) ? users : users.filter { !$0.isReadOnly }
+      let keepers = owners.filter { owner in
+        let heirs = heirs(of: owner.service)
+        return now.contains { $0.service == owner.service || (heirs.contains($0.service) && $0.target == owner.target) }
+      }
+      guard !running.has(.overlooksHandover) else { return nil }
+      if keepers.isEmpty {
+        return DeployLoss(
+          name: name, text: "the volume \(name) would pass from \(owners[0].service) to \(now[0].service)")
+      }
+      // One of several owners would find something else in its place.
+      let displaced = owners.first { owner in
+        !keepers.contains(owner) && mounts.contains { $0.service == owner.service && $0.target == owner.target }
+      }
+      return displaced.map { .init(name: name, text: "\($0.service) would no longer have \(name) at \($0.target)") }
+    }
+  }
+
+  /// A folder that becomes a volume of its own covers what a service has written there.
+  var hiddenFolders: [DeployLoss] {
+    let written = running.mounts.filter { $0.label != nil && !$0.isReadOnly }
+    let known = Set(running.mounts.compactMap(\.label))
+    return application.mounts.compactMap { inner in
+      guard let label = inner.label, !known.contains(label) else { return nil }
+      let outer = application.mounts.first { outer in
+        outer.encloses(inner.source) && written.contains { $0.label == outer.label }
+      }
+      return outer.map {
+        let text = "\(inner.source) would become an empty volume, which hides that part of the volume \($0.source)"
+        return DeployLoss(name: inner.source, text: text)
+      }
+    }
+  }
+
+  /// The files that a service which goes on would no longer have.
+  var files: [DeployLoss] {
+    guard application.isCompose else { return [] }
+    let place = application.origin.identity.place
+    return running.mounts.filter { $0.label == nil }.flatMap { old -> [DeployLoss] in
+      let heirs = heirs(of: old.service)
+      guard !heirs.isEmpty else { return [] }
+      let sent = application.mounts.filter { heirs.contains($0.service) && $0.label == nil }
+      guard sent.contains(where: { $0.target == old.target || $0.source == old.source }) else {
+        return [.init(name: "\(old.service):\(old.target)", text: "\(old.service) would lose its file \(old.target)")]
+      }
+      // A commit may delete a file from a mounted folder. But one that Git never had is only missing here.
+      guard place.isEmpty || place != running.origin.identity.place else { return [] }
+      return old.files.filter { file in
+        running.origin.untracked.contains(old.source + file.suffix) && !file.suffix.isEmpty
+          && !application.isSent(old.source + file.suffix)
+      }.map {
+        let text = "\(old.service) would lose \(old.source + $0.suffix), which is neither in Git nor in this checkout"
+        return DeployLoss(name: "\(old.service):\(old.target + $0.suffix)", text: text)
+      }
+    }
+  }
+
+  /// Such a folder lasts only as long as its allocation.
+  func imageVolumes(_ diff: DiffView) -> [DeployLoss] {
+    diff.taskGroups.filter { group in
+      group.type == "Deleted" || group.tasks.flatMap(\.annotations).contains { $0.contains("destroy") }
+        || group.updates.contains { $0.count > 0 && ($0.name.contains("destroy") || $0.name == "canary") }
+    }.flatMap { group in
+      (running.imageVolumes[group.name] ?? []).sorted().map {
+        let text = "\(group.name) would lose its files in \($0), which is a VOLUME of its image with no volume mounted"
+        return DeployLoss(name: "\(group.name):\($0)", text: text)
+      }
+    }
+  }
+}

@@ -1,0 +1,170 @@
+import Base
+import HTTP
+import History
+import Workload
+
+/// What a deploy will do, and what that loses. It is decided without any I/O, from what the checkout says and what runs.
+struct DeployPlan {
+  /// A row of the printed plan.
+  struct Change: Equatable {
+    let kind: String
+    let name: String
+    let text: String
+
+    init(_ kind: String, _ name: String, _ text: String) { (self.kind, self.name, self.text) = (kind, name, text) }
+  }
+
+  /// A write to the cluster. Those before `register` only add what no running version reads, and after it the servers
+  /// do the work. So a deploy can be interrupted after any step, and repeated.
+  enum Step {
+    /// The items of the application's record. It comes first, so that nothing exists of which it does not know.
+    case record([String: String])
+    /// The items of the job's variable.
+    case secrets([String: String])
+    /// Makes the volumes that the job mounts and the cluster lacks.
+    case volumes
+    /// Registers `job`, with this text as the variables of its submission.
+    case register(variables: String)
+  }
+
+  let application: Application
+  let running: RunningApplication
+  /// The servers' comparison of the two jobs.
+  let diff: DiffView
+  let commit: String
+  private(set) var changes: [Change]
+  let losses: [DeployLoss]
+  /// The images whose builds are not known yet.
+  let unbuilt: [String]
+
+  var job: JobView { application.job }
+  var isChanged: Bool { diff.type != "None" }
+
+  /// `found` has the rows for the images and volumes, which had to be looked up.
+  init(
+    _ application: Application, _ running: RunningApplication, diff: DiffView, found: [Change] = [],
+    unbuilt: [String] = [], commit: String = ""
+  ) {
+    (self.application, self.running, self.diff) = (application, running, diff)
+    (self.unbuilt, self.commit) = (unbuilt, commit)
+    losses = DeployLoss.all(of: application, running, diff: diff)
+    let dropped = application.secrets.dropped.map {
+      Change("secret", $0, "no longer used: it is empty or gone in the files")
+    }
+    changes = found.filter { $0.kind == "image" } + application.secrets.changes + dropped
+    changes += found.filter { $0.kind != "image" }
+    let (old, new) = (Set(running.current?.routes.map(\.rule) ?? []), Set(job.routes.map(\.rule)))
+    changes += old.symmetricDifference(new).sorted().map { Change("route", $0, old.contains($0) ? "removed" : "new") }
+    guard isChanged else { return }
+    changes += diff.taskGroups.map { Change(application.isCompose ? "service" : "group", $0.name, summary(of: $0)) }
+  }
+
+  // MARK: Writes
+
+  var steps: [Step] {
+    var record = record(application.secrets)
+    // A checkout without `.env` must not get the values of a release that was never registered.
+    if running.hasRun { record.inputs = running.record.inputs }
+    record.amendment = running.record.amendment
+    var variables = commit.isEmpty ? "" : TimelineEntry.commitPrefix + commit + "\n"
+    if application.isCompose || !commit.isEmpty { variables += application.origin.comment }
+    variables += SubmissionView(json: application.submitted.submission).variables
+    let register: [Step] = [.volumes, .register(variables: variables)]
+    guard application.isCompose else { return [.record(record.items)] + register + [.record(self.record(nil).items)] }
+    var pruned = application.secrets
+    pruned.prune(keeping: Set(running.versions.flatMap(SecretReferences.items)))
+    return [.record(record.items), .secrets(application.secrets.items)] + register
+      + [.secrets(pruned.items), .record(self.record(pruned).items)]
+  }
+
+  /// The record after the release.
+  private func record(_ secrets: ApplicationSecrets?) -> ApplicationRecord {
+    var record = running.record
+    record.inputs = application.inputs
+    record.volumes = Set(record.volumes + job.hostVolumes).sorted()
+    for mount in application.mounts {
+      if let label = mount.label { record.sources[label] = mount.source }
+    }
+    if let secrets, application.isCompose {
+      (record.secretOrigins, record.secretOwners) = (secrets.origins, secrets.owners)
+    }
+    let index = isChanged ? nil : running.current?.jobModifyIndex
+    record.amendment = index.map { ($0, application.origin.comment) } ?? (0, "")
+    return record
+  }
+
+  // MARK: What changes in a service
+
+  private func summary(of group: DiffView) -> String {
+    switch group.type {
+    case "Added": return "new"
+    case "Deleted": return "removed"
+    case "Edited":
+      var seen: Set<String> = []
+      let parts = ([group] + group.tasks).flatMap(Self.details).filter { seen.insert($0).inserted }
+      return "changed" + (parts.isEmpty ? "" : ": " + parts.joined(separator: ", "))
+    default:
+      let isStarted = group.updates.contains { $0.count > 0 && ($0.name.hasPrefix("create") || $0.name == "canary") }
+      let images = job.taskGroups.first { $0.name == group.name }?.tasks.compactMap(\.image) ?? []
+      let awaitsBuild = images.compactMap(ImageReference.canonical).contains(where: unbuilt.contains)
+      return isStarted ? "started anew" : awaitsBuild ? "unchanged, unless its build is new" : "unchanged"
+    }
+  }
+
+  /// The words for a job's blocks and fields where they differ from Compose's.
+  private static let words = [
+    "Template": "files", "VolumeMount": "volumes", "Volume": "volumes", "Network": "ports",
+    "Service": "routes or check",
+    "args": "command", "Meta[\(ImageReference.metaKey)]": "build", "Meta[nomadd_after]": "depends_on",
+    "Count": "instances", "MemoryMB": "reserved memory", "memory_hard_limit": "memory limit", "CPU": "reserved CPU",
+    "RestartPolicy": "restart", "Secret": "secrets",
+  ]
+
+  /// Only numbers are shown with their values. A text could be a secret that was not recognised.
+  private static func details(_ block: DiffView) -> [String] {
+    guard block.type == "Edited" else { return block.type == "None" ? [] : ["task " + block.name] }
+    let (opened, whole) = (["Config", "Resources"], block.objects.filter { $0.type != "None" })
+    let parts = whole.filter { opened.contains($0.name) }.flatMap(\.fields)
+    let fields = (block.fields + parts).filter { $0.type != "None" }.map { field -> String in
+      if field.name.hasPrefix("Env[") { return "variable " + field.name.dropFirst(4).dropLast() }
+      let key = String(field.name.prefix { $0 != "[" })
+      let word = words[field.name] ?? words[key] ?? key.lowercased()
+      guard ["Count", "MemoryMB", "memory_hard_limit", "CPU"].contains(key), field.type == "Edited" else { return word }
+      return "\(word) from \(field.old) to \(field.new)" + (key == "Count" ? "" : key == "CPU" ? " MHz" : " MB")
+    }
+    return fields + whole.filter { !opened.contains($0.name) }.map { words[$0.name] ?? $0.name.lowercased() }
+  }
+
+  // MARK: Output
+
+  var title: String {
+    let source = commit.isEmpty ? "" : " at \(commit.prefix(8))\(commit.drop(while: \.isHexDigit))"
+    return "==> Plan for \(running.name)\(source)"
+  }
+
+  /// Without the rows that an `earlier` plan, which was printed before the builds, has too.
+  func lines(after earlier: DeployPlan? = nil) -> [String] {
+    let end = !isChanged && unbuilt.isEmpty ? ": nothing has changed" : earlier == nil ? "" : ", after the builds"
+    let read = application.files.filter { !application.rememberedFiles.contains($0) }
+    var rows = changes.filter { earlier?.changes.contains($0) != true }.map { [$0.kind, $0.name, $0.text] }
+    if earlier == nil { rows += application.outsideFiles.map { ["file", $0, "is sent from outside this folder"] } }
+    let lost = losses.filter { earlier?.losses.contains($0) != true }.map { "Loss: \($0.text) (-lose \($0.name))." }
+    let body = rows.isEmpty ? [] : table(rows).split(separator: "\n").map(String.init)
+    let files = earlier == nil ? ["from " + read.joined(separator: ", ")] : []
+    return [title + end] + (files + body + lost).map { "    " + $0.withoutControls() }
+  }
+
+  var json: JSONValue {
+    let rows = changes.map {
+      ["Kind": .string($0.kind), "Name": .string($0.name), "Text": .string($0.text)] as JSONValue
+    }
+    let lost = losses.map { ["Name": .string($0.name), "Text": .string($0.text)] as JSONValue }
+    return [
+      "Job": .string(running.name), "Commit": .string(commit), "Changed": .bool(isChanged),
+      "Files": JSONValue(texts: application.files.filter { !application.rememberedFiles.contains($0) }),
+      "RememberedFiles": JSONValue(texts: application.rememberedFiles),
+      "OutsideFiles": JSONValue(texts: application.outsideFiles), "Notes": JSONValue(texts: application.notes),
+      "Builds": JSONValue(texts: unbuilt), "Changes": .array(rows), "Losses": .array(lost),
+    ]
+  }
+}

@@ -1,0 +1,83 @@
+import Base
+import Compose
+import HTTP
+import History
+
+/// What a version of a job was made from, as far as the job itself does not say it.
+///
+/// It is a comment among the version's variables. There it changes no task, as a key of `meta` would, and the servers
+/// copy it in a revert, a scaling and a restart.
+struct ReleaseOrigin: Equatable {
+  /// The values of `-host`.
+  var hosts: [String] = []
+  var identity = CheckoutIdentity()
+  /// Only their services, targets, sources and `isReadOnly`.
+  var mounts: Set<ComposeMount> = []
+  /// The mounted files that Git does not have, spelled as sources.
+  var untracked: Set<String> = []
+
+  private static let prefix = "# nomad deploy: "
+
+  init() {}
+
+  /// Nil if the text has no such comment.
+  init?(variables: String) {
+    guard let line = variables.split(separator: "\n").first(where: { $0.hasPrefix(Self.prefix) }),
+      let json = try? JSONValue(parsing: Array(line.utf8.dropFirst(Self.prefix.utf8.count)))
+    else { return nil }
+    hosts = json.texts("Hosts")
+    identity = CheckoutIdentity(
+      repository: json.text("Repository"), firstCommit: json.text("FirstCommit"), place: json.text("Place"))
+    untracked = Set(json.texts("Untracked"))
+    for row in json.rows("Mounts") {
+      var mount = ComposeMount(service: row.text("Service"), target: row.text("Target"))
+      (mount.source, mount.isReadOnly) = (row.text("Source"), row.flag("ReadOnly"))
+      mounts.insert(mount)
+    }
+  }
+
+  /// One line.
+  var comment: String {
+    let rows = mounts.sorted { ($0.service, $0.target) < ($1.service, $1.target) }.map { mount -> JSONValue in
+      [
+        "Service": .string(mount.service), "Target": .string(mount.target), "Source": .string(mount.source),
+        "ReadOnly": .bool(mount.isReadOnly),
+      ]
+    }
+    let json: JSONValue = [
+      "Hosts": JSONValue(texts: hosts), "Repository": .string(identity.repository),
+      "FirstCommit": .string(identity.firstCommit), "Place": .string(identity.place), "Mounts": .array(rows),
+      "Untracked": JSONValue(texts: untracked.sorted()),
+    ]
+    return Self.prefix + json.text() + "\n"
+  }
+}
+
+/// What tells one checkout, and one repository, from another. Each text is empty if unknown.
+struct CheckoutIdentity: Equatable {
+  /// The remote's `owner/name` and the folder in it, which are the same in every clone.
+  var repository = ""
+  /// The first commit of the history, and the folder.
+  var firstCommit = ""
+  /// A hash of the machine, the user and the folder. An archive has none.
+  var place = ""
+
+  /// Nil if too little is known.
+  func hasSameRepository(as other: Self) -> Bool? {
+    if !repository.isEmpty, !other.repository.isEmpty { return repository == other.repository }
+    if !place.isEmpty, place == other.place { return true }
+    return firstCommit.isEmpty || other.firstCommit.isEmpty ? nil : firstCommit == other.firstCommit
+  }
+}
+
+extension SubmissionView {
+  /// The commit is a comment among a version's variables too, and the first.
+  var commit: String? {
+    guard variables.hasPrefix(TimelineEntry.commitPrefix) else { return nil }
+    return String(variables.trimmingPrefix(TimelineEntry.commitPrefix).prefix { $0 != "\n" })
+  }
+}
+
+extension JSONValue {
+  init(texts: [String]) { self = .array(texts.map(JSONValue.string)) }
+}

@@ -1,0 +1,188 @@
+import Base
+import Compose
+import HTTP
+import IngressRecords
+
+/// What the cluster has of an application. Reading it changes nothing.
+struct RunningApplication {
+  /// Each shows that the test of histories can fail; see `PlantedBugs`.
+  enum PlantedBug: CaseIterable {
+    case overlooksHandover, overlooksLeftVolume, overlooksName, overlooksSecret, followsOrderOfFile, renewsSecrets
+    case forgetsSources
+  }
+
+  let name: String
+  let namespace: String
+  /// The stored versions of the job, the current one first.
+  let versions: [JobView]
+  let record: ApplicationRecord
+  /// The job's variable.
+  let variable: GuardedVariable
+  private(set) var origin = ReleaseOrigin()
+  /// The current version's mounts, with their sources where those are known.
+  private(set) var mounts: [ComposeMount] = []
+  /// By group, the folders that a running container's image declares as a `VOLUME`, and where it mounts nothing.
+  var imageVolumes: [String: Set<String>] = [:]
+  var plantedBug: PlantedBug?
+
+  var current: JobView? { versions.first }
+  /// Whether any release has succeeded.
+  var hasRun: Bool { versions.contains(where: \.stable) }
+  var path: String { "/v1/job/" + name.percentEncoded() }
+
+  func has(_ bug: PlantedBug) -> Bool { PlantedBugs.areCompiledIn && plantedBug == bug }
+
+  /// `variables` is the text of that name in the current version's submission.
+  init(
+    name: String, namespace: String, versions: [JobView], variables: String, record: ApplicationRecord,
+    variable: GuardedVariable
+  ) {
+    (self.name, self.namespace, self.versions, self.record, self.variable) = (
+      name, namespace, versions, record, variable
+    )
+    let amendment = record.amendment.index == current?.jobModifyIndex ? record.amendment.comment : ""
+    origin = ReleaseOrigin(variables: amendment) ?? ReleaseOrigin(variables: variables) ?? inferredOrigin
+    mounts = (current?.taskGroups ?? []).flatMap(mounts(of:))
+  }
+
+  /// The job's variable is read only `withSecrets`.
+  static func read(_ name: String, withSecrets: Bool, _ client: APIClient) throws -> Self {
+    let path = "/v1/job/" + name.percentEncoded()
+    let versions = try client.getIfPresent(path + "/versions", as: JobVersionsView.self)?.versions ?? []
+    let submission = try versions.first.flatMap {
+      try client.getIfPresent(path + "/submission", [("version", "\($0.version)")], as: SubmissionView.self)
+    }
+    let variable = "nomad/jobs/" + name
+    var running = Self(
+      name: name, namespace: client.namespace.isEmpty ? "default" : client.namespace, versions: versions,
+      variables: submission?.variables ?? "", record: try ApplicationRecord(of: name, client),
+      variable: withSecrets ? try GuardedVariable(reading: variable, client) : GuardedVariable(path: variable))
+    guard let order = versions.first?.order else { return running }
+    for stub in try client.list(path + "/allocations", of: AllocationView.self)
+    where stub.clientStatus == "running" && stub.desiredStatus == "run" && !order.isStep(stub.taskGroup) {
+      let events = stub.taskStates.filter { $0.value.state == "running" }.flatMap(\.value.events)
+      running.imageVolumes[stub.taskGroup, default: []].formUnion(events.flatMap(imageVolumes(in:)))
+    }
+    return running
+  }
+
+  /// Only the node has the image, and it reports them at each start.
+  private static func imageVolumes(in event: TaskEventView) -> [String] {
+    let (text, start) = (event.displayMessage, "The image's VOLUME ")
+    guard text.hasPrefix(start), let end = text.firstRange(of: " is not persistent") else { return [] }
+    return text[..<end.lowerBound].dropFirst(start.count).split(separator: ", ").map(String.init)
+  }
+
+  /// For a version that 0.2.0 has released, or somebody has edited, and for a job that was removed without its data.
+  private var inferredOrigin: ReleaseOrigin {
+    var origin = ReleaseOrigin()
+    origin.hosts = record.inputs.hosts
+    origin.identity.repository = record.inputs.repository
+    guard let routes = current?.backends else { return origin }
+    let names = origin.hosts.map { ($0.split(separator: "=").last ?? "").lowercased() }
+    if names.contains(where: { routes[$0] == nil }) {
+      origin.hosts = routes.sorted { $0.key < $1.key }.map { "\($0.value.service):\($0.value.port)=\($0.key)" }
+    }
+    return origin
+  }
+
+  /// What the conversion has to respect.
+  var forCompose: ComposeRunning {
+    var result = ComposeRunning()
+    result.services = current?.taskGroups.map(\.name) ?? []
+    result.hosts = origin.hosts
+    result.routes = current?.backends ?? [:]
+    result.followsOrderOfFile = has(.followsOrderOfFile)
+    guard !has(.forgetsSources) else { return result }
+    result.mounts = mounts
+    result.sources = record.sources
+    for mount in mounts where !mount.source.isEmpty {
+      if let label = mount.label { result.sources[label] = mount.source }
+    }
+    return result
+  }
+
+  private func mounts(of group: TaskGroupView) -> [ComposeMount] {
+    group.mounts(ofJob: name, secrets: variable.items).map { found in
+      guard let known = origin.mounts.first(where: { $0.service == found.service && $0.target == found.target }) else {
+        return found
+      }
+      var mount = found
+      (mount.source, mount.isReadOnly) = (known.source, known.isReadOnly)
+      return mount
+    }
+  }
+}
+
+extension TaskGroupView {
+  /// The task that has the group's name, as the container of a Compose service has.
+  var service: TaskView? { tasks.first { $0.name == name } }
+
+  /// The volumes of all tasks but one that fills them, and the files of `service`. `secrets` is the job's variable.
+  func mounts(ofJob job: String, secrets: [String: String]) -> [ComposeMount] {
+    var result = (service.map { [$0] } ?? tasks).flatMap(\.volumeMounts).map { found in
+      var mount = ComposeMount(service: name, target: found.json.text("Destination"))
+      (mount.label, mount.isReadOnly) = (found.volume, found.readOnly)
+      return mount
+    }
+    let templates = service?.json.rows("Templates") ?? []
+    for parts in (service?.config.texts("volumes") ?? []).map({ $0.split(separator: ":") }) where parts.count > 1 {
+      var mount = ComposeMount(service: name, target: String(parts[1]))
+      for template in templates where (template.text("DestPath") + "/").hasPrefix(parts[0] + "/") {
+        var file = ComposeMount.File(
+          suffix: String(template.text("DestPath").dropFirst(parts[0].count)), text: template.text("EmbeddedTmpl"))
+        file.delimiter = ["", "{{"].contains(template.text("LeftDelim")) ? nil : template.text("LeftDelim")
+        file.isExecutable = template.text("Perms").hasSuffix("755")
+        if let item = SecretReferences.item(ofTemplate: file.text, job: job), let value = secrets[item] {
+          (file.text, file.secret) = (value, ApplicationSecrets.secret(of: item))
+        }
+        mount.files.append(file)
+      }
+      if !mount.files.isEmpty { result.append(mount) }
+    }
+    return result
+  }
+}
+
+extension JobView {
+  /// The images of the containers, as written.
+  var images: [String] { taskGroups.flatMap(\.tasks).compactMap(\.image) }
+
+  /// The tags of each service that asks the ingress for routes.
+  var routeTags: [[String]] {
+    taskGroups.flatMap { $0.services + $0.tasks.flatMap(\.services) }.map(\.tags).filter(TraefikTags.asksForRoutes)
+  }
+
+  /// By host name, the first group that serves it, and the container's port.
+  var backends: [String: (service: String, port: Int)] {
+    var result: [String: (service: String, port: Int)] = [:]
+    for group in taskGroups {
+      for service in group.services + group.tasks.flatMap(\.services) {
+        for name in TraefikTags.hostNames(in: service.tags).map({ $0.lowercased() }) where result[name] == nil {
+          let port = group.networks.flatMap { $0.dynamicPorts + $0.reservedPorts }.first {
+            $0.label == service.portLabel
+          }
+          result[name] = (group.name, Int(port?.to ?? 0))
+        }
+      }
+    }
+    return result
+  }
+
+  /// Equal rules conflict only at the same priority. A maintenance page relies on that.
+  struct Route: Hashable {
+    let rule: String
+    let priority: String?
+  }
+
+  var routes: Set<Route> {
+    let all = routeTags.flatMap { tags -> [Route] in
+      let pairs = tags.map(TraefikTags.split)
+      return pairs.filter { $0.key.hasSuffix(".rule") }.map { key, rule in
+        let priorityKey = String(key.dropLast("rule".count)) + "priority"
+        return Route(rule: rule, priority: pairs.last { $0.key == priorityKey }?.value)
+      }
+    }
+    return Set(all)
+  }
+}

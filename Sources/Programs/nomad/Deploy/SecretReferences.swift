@@ -1,0 +1,69 @@
+import Compose
+import HTTP
+
+/// The places where a converted job reads items of its variable: `${secret.job.ITEM}` in a task's `env` and `config`,
+/// and a template that is nothing but an item.
+enum SecretReferences {
+  private static let start = "${secret.job."
+
+  /// Nil if the template is anything else.
+  static func item(ofTemplate text: String, job: String) -> String? {
+    guard text.hasPrefix("{{ with nomadVar `"), let dot = text.lastIndex(of: ".") else { return nil }
+    let item = String(text[dot...].dropFirst().prefix { $0 != " " })
+    return text == ComposeConversion.template(reading: item, at: "nomad/jobs/" + job) ? item : nil
+  }
+
+  static func items(of job: JobView) -> Set<String> {
+    var items: Set<String> = []
+    _ = redirecting(job) {
+      items.insert($0)
+      return $0
+    }
+    return items
+  }
+
+  /// The job, in which each reference leads to the item that `choose` returns for its present one.
+  static func redirecting(_ job: JobView, to choose: (String) -> String) -> JSONValue {
+    job.json.changingEach("TaskGroups") { group in
+      group.changingEach("Tasks") { task in
+        guard var object = task.object else { return task }
+        for key in ["Env", "Config"] where !task.rows("Secrets").isEmpty {
+          if let value = object[key] { object[key] = redirecting(value, choose) }
+        }
+        return JSONValue.object(object).changingEach("Templates") { template in
+          guard var object = template.object, let item = item(ofTemplate: template.text("EmbeddedTmpl"), job: job.id)
+          else { return template }
+          object["EmbeddedTmpl"] = .string(
+            ComposeConversion.template(reading: choose(item), at: "nomad/jobs/" + job.id))
+          return .object(object)
+        }
+      }
+    }
+  }
+
+  private static func redirecting(_ value: JSONValue, _ choose: (String) -> String) -> JSONValue {
+    switch value {
+    case .array(let elements): return .array(elements.map { redirecting($0, choose) })
+    case .object(let object):
+      return .object(
+        JSONObject(members: object.members.map { .init(name: $0.name, value: redirecting($0.value, choose)) }))
+    case .string(let text) where text.utf8.contains(UInt8(ascii: "$")):
+      let parts = text.split(separator: start, omittingEmptySubsequences: false)
+      let rest = parts.dropFirst().map { part in
+        let item = part.prefix { $0 != "}" }
+        return start + choose(String(item)) + part.dropFirst(item.count)
+      }
+      return .string(parts[0] + rest.joined())
+    default: return value
+    }
+  }
+}
+
+extension JSONValue {
+  /// Changes the elements of a member that is an array.
+  fileprivate func changingEach(_ name: String, _ change: (JSONValue) -> JSONValue) -> JSONValue {
+    guard var object, let elements = object[name]?.array else { return self }
+    object[name] = .array(elements.map(change))
+    return .object(object)
+  }
+}

@@ -1,0 +1,304 @@
+import Base
+import Compose
+import HTTP
+import JobFile
+
+@testable import nomad
+
+/// What the author of an application means. The model judges by this, and the command sees only the files.
+struct ApplicationDesign {
+  struct Mount: Equatable {
+    var source: String
+    var target: String
+    var isReadOnly = false
+
+    var isFile: Bool { source.hasSuffix(".yml") }
+  }
+
+  struct Service {
+    /// It outlasts a renaming, and is in the image's name.
+    let number: Int
+    var name: String
+    var mounts: [Mount] = []
+  }
+
+  /// The service with the number 0 gets the host name and the secret.
+  var services: [Service]
+
+  var yaml: String {
+    let lines = services.map { service in
+      let mounts = service.mounts.map { "'\($0.source):\($0.target)\($0.isReadOnly ? ":ro" : ":nocopy")'" }
+      let front = service.number == 0 ? ", expose: [80], environment: {API_KEY: '${API_KEY}'}" : ""
+      return "  \(service.name): {image: 'i\(service.number)', volumes: [\(mounts.joined(separator: ", "))]\(front)}\n"
+    }
+    return "services:\n" + lines.joined() + "volumes: {data: {}, pages: {}}\n"
+  }
+
+  /// By the source of each volume, the services that write to it, or else those that read it.
+  var owners: [String: Set<Int>] {
+    let all = services.flatMap { service in service.mounts.filter { !$0.isFile }.map { (service.number, $0) } }
+    return Dictionary(grouping: all, by: \.1.source).mapValues { users in
+      Set((users.allSatisfy(\.1.isReadOnly) ? users : users.filter { !$0.1.isReadOnly }).map(\.0))
+    }
+  }
+}
+
+/// A folder from which somebody deploys.
+struct ModelCheckout {
+  var place: String
+  var repository = "team/shop"
+  /// Nil without a `.env`.
+  var key: String?
+  /// The other files that Git ignores.
+  var ignored: [String: String] = [:]
+
+  func workplace(_ design: ApplicationDesign) -> Workplace {
+    var texts = ignored.merging(["compose.yaml": design.yaml]) { $1 }
+    texts[".env"] = key.map { "API_KEY=\($0)\n" }
+    let files = Dictionary(uniqueKeysWithValues: texts.map { ("/shop/" + $0, Array($1.utf8)) })
+    @Sendable func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : "/shop/" + path }
+    @Sendable func below(_ path: String) -> [String] {
+      files.keys.filter { $0.hasPrefix(path + "/") }.map { String($0.dropFirst(path.count + 1)) }
+    }
+    func entry(_ path: String) -> ComposeHost.Entry {
+      if let bytes = files[path] { return .file(bytes: bytes.count, isExecutable: false) }
+      return below(path).isEmpty ? .missing : .folder(names: below(path))
+    }
+    var workplace = Workplace(
+      host: ComposeHost(directory: "/shop", environment: [:], entry: entry) { files[$0] },
+      files: JobFileSystem(
+        currentDirectory: "/shop", homeDirectory: "/",
+        read: { files[absolute($0)].map { .success($0) } ?? .failure(.missing) }, list: { below(absolute($0)) }))
+    workplace.identity = CheckoutIdentity(repository: repository, place: place)
+    workplace.tracked = { _ in ["compose.yaml": true] }
+    return workplace
+  }
+}
+
+/// What the servers keep of the application `shop`.
+struct ModelCluster {
+  struct Version {
+    var job: JobView
+    var variables: String
+    var design: ApplicationDesign
+  }
+
+  /// The current one first.
+  var versions: [Version] = []
+  var record: [String: String] = [:]
+  var secrets: [String: String] = [:]
+  var bug: RunningApplication.PlantedBug?
+
+  func plan(_ design: ApplicationDesign, from checkout: ModelCheckout, hosts: [String]? = nil) throws -> DeployPlan {
+    var running = RunningApplication(
+      name: "shop", namespace: "default", versions: versions.prefix(3).map(\.job),
+      variables: versions.first?.variables ?? "", record: ApplicationRecord(GuardedVariable(path: "", items: record)),
+      variable: GuardedVariable(path: "", items: secrets))
+    running.plantedBug = bug
+    let application = try Application(compose: [], hosts: hosts, at: checkout.workplace(design), running)
+    let isSame = versions.first?.job.json["TaskGroups"] == application.job.json["TaskGroups"]
+    return DeployPlan(application, running, diff: DiffView(json: ["Type": isSame ? "None" : "Edited"]))
+  }
+
+  /// Carries out the first `count` steps.
+  mutating func apply(_ plan: DeployPlan, of design: ApplicationDesign, count: Int = .max) {
+    for step in plan.steps.prefix(count) {
+      switch step {
+      case .record(let items): record = items
+      case .secrets(let items): secrets = items
+      case .volumes: break
+      case .register(let variables):
+        if plan.isChanged { add(Version(job: plan.job, variables: variables, design: design)) }
+        versions[0].design = design
+      }
+    }
+  }
+
+  /// Also reverts, by adding a former version again.
+  mutating func add(_ version: Version) {
+    var job = version.job.json.object ?? JSONObject()
+    (job["JobModifyIndex"], job["Stable"]) = (.integer(Int64(versions.count + 1)), true)
+    versions.insert(Version(job: JobView(json: .object(job)), variables: version.variables, design: version.design), at: 0)
+  }
+
+  /// The value that the front service gets.
+  var key: String? {
+    let reference = versions.first?.job.taskGroups.flatMap(\.tasks).compactMap { $0.env["API_KEY"]?.string }.first
+    return reference.flatMap { secrets[String($0.dropFirst("${secret.job.".count).dropLast())] }
+  }
+}
+
+/// An application's life so far. It judges each deploy by the design and the jobs, and never by the plan's losses.
+struct DeployHistory {
+  enum Fault: Hashable { case ownerChanged, leftBehind, nameGone, fileGone, secretReplaced, order, notSettled, question }
+
+  var cluster = ModelCluster()
+  var design = ApplicationDesign(services: [.init(number: 0, name: "web")])
+  private(set) var events: [String] = []
+  private(set) var faults: Set<Fault> = []
+  /// About the latest event.
+  private(set) var hasAsked = false
+  private var owner = ModelCheckout(place: "owner", key: "first-key", ignored: ["settings.yml": "a: b\n"])
+  /// By value, the places that have set it.
+  private var setters: [String: Set<String>] = [:]
+  /// By volume, the source whose data it has.
+  private var contents: [String: String] = [:]
+  private var serial = 0
+
+  /// Their names collide, or they are nested.
+  private static let sources = [
+    "data", "./data", "./data/uploads", "/srv/a/data", "/srv/b/data", "/opt/a/data", "./pages", "pages",
+    "./settings.yml",
+  ]
+
+  /// Changes the application, perhaps reverts it, and deploys.
+  mutating func advance(_ random: inout RandomSource) throws {
+    hasAsked = false
+    let isFirst = cluster.versions.isEmpty
+    if cluster.versions.count > 1, Int.random(in: 0..<6, using: &random) == 0 {
+      cluster.add(cluster.versions[1])
+      if Bool.random(using: &random) { design = cluster.versions[0].design }
+      events.append("revert")
+    }
+    let count = design.services.count
+    for _ in 0..<Int.random(in: 0...2, using: &random) { edit(&random) }
+    var hosts = isFirst ? ["\(design.services.first { $0.number == 0 }?.name ?? "")=shop.test"] : nil
+    var checkout = owner
+    switch isFirst ? 11 : Int.random(in: 0..<12, using: &random) {
+    case 0, 1, 2: checkout = ModelCheckout(place: "clone-\(events.count)")
+    case 3: checkout = ModelCheckout(place: "colleague", key: "change-me", ignored: ["pages/a.txt": "his"])
+    case 4: checkout = ModelCheckout(place: "colleague", key: cluster.key)
+    case 5: hosts = [["shop.test"], ["other.test"], ["shop.test", "other.test"]].randomElement(using: &random)
+    case 6: (owner.key, checkout.key) = ("key-\(events.count)", "key-\(events.count)")
+    default: break
+    }
+    events.append("\(checkout.place) deploys with \(checkout.key ?? "no .env"), \(hosts ?? []):\n\(design.yaml)")
+    let plan = try cluster.plan(design, from: checkout, hosts: hosts)
+    var shuffled = design
+    shuffled.services.reverse()
+    if design.services.count > count, try cluster.plan(shuffled, from: checkout, hosts: hosts).job.json != plan.job.json {
+      faults.insert(.order)
+    }
+    hasAsked = !plan.losses.isEmpty
+    if hasAsked, !mayLose(from: checkout, hosts: hosts) { faults.insert(.question) }
+    if hasAsked, Bool.random(using: &random) {
+      design = cluster.versions[0].design
+      return events.append("refused: \(plan.losses.map(\.text))")
+    }
+    let before = cluster
+    let steps = !isFirst && Int.random(in: 0..<4, using: &random) == 0 ? Int.random(in: 1...5, using: &random) : .max
+    cluster.apply(plan, of: design, count: steps)
+    events.append("\(min(steps, 6)) steps, with consent to \(plan.losses.map(\.name))")
+    if !hasAsked { judge(after: before, from: checkout) }
+    if let key = checkout.key, key != before.key, steps > 1 { setters[key, default: []].insert(checkout.place) }
+    // With no more than the record written, a checkout without `.env` is still to get the former one.
+    guard steps == .max else { return }
+    judgeContents()
+    let again = try cluster.plan(shuffled, from: checkout)
+    if again.isChanged || !again.losses.isEmpty { faults.insert(.notSettled) }
+  }
+
+  private mutating func edit(_ random: inout RandomSource) {
+    let index = Int.random(in: design.services.indices, using: &random)
+    serial += 1
+    let name = "\("abyz".randomElement(using: &random) ?? "a")\(serial)"
+    var mount = ApplicationDesign.Mount(source: Self.sources.randomElement(using: &random) ?? "", target: "/m\(serial)")
+    mount.isReadOnly = mount.isFile || Int.random(in: 0..<4, using: &random) == 0
+    if mount.isFile { mount.target += ".yml" }
+    switch Int.random(in: 0..<10, using: &random) {
+    case 0...2 where design.services.count < 3:
+      design.services.insert(.init(number: serial, name: name, mounts: [mount]), at: index)
+    case 3 where design.services[index].number != 0: design.services.remove(at: index)
+    case 4: design.services[index].name = name
+    case 5: design.services.shuffle(using: &random)
+    case 6: _ = design.services[index].mounts.popLast()
+    case 7:
+      guard let moved = design.services[index].mounts.popLast() else { return }
+      let other = Int.random(in: design.services.indices, using: &random)
+      if !design.services[other].mounts.contains(moved) { design.services[other].mounts.append(moved) }
+    default:
+      let mounts = design.services[index].mounts
+      if mounts.count < 2, !mounts.contains(where: { $0.source == mount.source }) {
+        design.services[index].mounts.append(mount)
+      } else if let last = mounts.last, last.isFile == mount.isFile {
+        design.services[index].mounts[mounts.count - 1].source = mount.source
+      }
+    }
+  }
+
+  /// Whether the author takes anything away, so that a question is in order.
+  private func mayLose(from checkout: ModelCheckout, hosts: [String]?) -> Bool {
+    guard let running = cluster.versions.first else { return false }
+    if let hosts, !running.job.backends.keys.allSatisfy(hosts.contains) { return true }
+    if let key = checkout.key, key != cluster.key, setters[cluster.key ?? ""]?.contains(checkout.place) != true {
+      return true
+    }
+    let (old, new) = (running.design.owners, design.owners)
+    if old["./data"] != nil, old["./data/uploads"] == nil, new["./data/uploads"] != nil { return true }
+    if old.contains(where: { source, owners in
+      !design.services.contains { owners.contains($0.number) && $0.mounts.contains { $0.source == source } }
+    }) { return true }
+    let hasInner = running.job.hostVolumes.contains { $0.hasSuffix("uploads") }
+    return running.design.services.contains { former in
+      guard let service = design.services.first(where: { $0.number == former.number }) else {
+        // It may have been the writer of the folder inside.
+        return hasInner && former.mounts.contains { $0.source == "./data" }
+      }
+      return !former.mounts.allSatisfy(service.mounts.contains)
+    }
+  }
+
+  private struct Use: Hashable {
+    let image: String
+    let target: String
+    let volume: String
+    let isReadOnly: Bool
+  }
+
+  private static func uses(in job: JobView?) -> [Use] {
+    (job?.taskGroups ?? []).flatMap { group in
+      group.tasks[0].volumeMounts.map {
+        Use(
+          image: group.tasks[0].config.text("image"), target: $0.json.text("Destination"),
+          volume: group.volumes[$0.volume]?.source ?? "", isReadOnly: $0.readOnly)
+      }
+    }
+  }
+
+  /// What must hold after a deploy that has asked nothing.
+  private mutating func judge(after before: ModelCluster, from checkout: ModelCheckout) {
+    guard let old = before.versions.first?.job, let new = cluster.versions.first?.job else { return }
+    let now = Self.uses(in: new)
+    for (volume, users) in Dictionary(grouping: Self.uses(in: old), by: \.volume) {
+      let owners = (users.allSatisfy(\.isReadOnly) ? users : users.filter { !$0.isReadOnly }).map(\.image)
+      let images = now.filter { $0.volume == volume }.map(\.image)
+      if !images.contains(where: owners.contains) { faults.insert(images.isEmpty ? .leftBehind : .ownerChanged) }
+    }
+    let rules = new.routeTags.joined().joined()
+    if ["`shop.test`", "`other.test`"].contains(where: { old.routeTags.joined().joined().contains($0) && !rules.contains($0) }) {
+      faults.insert(.nameGone)
+    }
+    for task in old.taskGroups.map({ $0.tasks[0] }) where !task.templateTexts.isEmpty {
+      let heir = new.taskGroups.map { $0.tasks[0] }.first { $0.config["image"] == task.config["image"] }
+      if heir?.templateTexts.contains(task.templateTexts[0]) == false { faults.insert(.fileGone) }
+    }
+    if cluster.key != before.key, setters[before.key ?? ""]?.contains(checkout.place) != true {
+      faults.insert(.secretReplaced)
+    }
+  }
+
+  /// With or without consent, a volume never stands for a second source.
+  private mutating func judgeContents() {
+    let uses = Self.uses(in: cluster.versions[0].job)
+    for service in design.services {
+      for mount in service.mounts where !mount.isFile {
+        guard let use = uses.first(where: { $0.image == "i\(service.number)" && $0.target == mount.target }) else {
+          continue
+        }
+        if contents.updateValue(mount.source, forKey: use.volume) ?? mount.source != mount.source {
+          faults.insert(.ownerChanged)
+        }
+      }
+    }
+  }
+}

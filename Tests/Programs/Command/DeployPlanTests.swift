@@ -1,0 +1,131 @@
+import Base
+import HTTP
+import Testing
+
+@testable import nomad
+
+/// The rules of a plan that the drawn histories do not reach.
+@Suite struct DeployPlanTests {
+  private typealias Mount = ApplicationDesign.Mount
+  private let owner = ModelCheckout(place: "owner", key: "first-key")
+
+  private func design(_ web: [Mount], _ others: [Mount]...) -> ApplicationDesign {
+    let rest = others.enumerated().map { ApplicationDesign.Service(number: $0 + 1, name: "s\($0)", mounts: $1) }
+    return ApplicationDesign(services: rest + [.init(number: 0, name: "web", mounts: web)])
+  }
+
+  private func cluster(_ design: ApplicationDesign, from checkout: ModelCheckout? = nil) throws -> ModelCluster {
+    var cluster = ModelCluster()
+    cluster.apply(try cluster.plan(design, from: checkout ?? owner, hosts: ["shop.test"]), of: design)
+    return cluster
+  }
+
+  private func volumes(of service: String, _ plan: DeployPlan) -> [String] {
+    plan.application.mounts.filter { $0.service == service }.map { "\($0.label ?? "file") \($0.target)" }
+  }
+
+  @Test func `a folder shows the volume of a folder inside it`() throws {
+    let web = [Mount(source: "./data/uploads", target: "/uploads")]
+    let backup = [Mount(source: "./data", target: "/backup", isReadOnly: true)]
+    let plan = try cluster(design(web)).plan(design(web, backup), from: owner)
+    #expect(volumes(of: "s0", plan) == ["data /backup", "data-uploads /backup/uploads"] && plan.losses.isEmpty)
+  }
+
+  @Test func `a volume stays one when this machine has a text file there`() throws {
+    let wiki = design([Mount(source: "./pages", target: "/wiki")])
+    var laptop = owner
+    laptop.ignored = ["pages/a.txt": "local"]
+    #expect(try !cluster(wiki).plan(wiki, from: laptop).isChanged)
+  }
+
+  @Test func `a clone keeps an ignored file, and asks about one that a folder lacks`() throws {
+    let mounts = [Mount(source: "./a.yml", target: "/a.yml"), Mount(source: "./conf", target: "/conf", isReadOnly: true)]
+    var (laptop, clone) = (owner, ModelCheckout(place: "clone"))
+    laptop.ignored = ["a.yml": "{{ x }}\r\n", "conf/one": "1", "conf/two": "2"]
+    let cluster = try cluster(design(mounts), from: laptop)
+    #expect(try !cluster.plan(design(mounts), from: clone).isChanged)
+    clone.ignored = ["conf/one": "1"]
+    #expect(try cluster.plan(design(mounts), from: clone).losses.map(\.name) == ["web:/conf/two"])
+  }
+
+  @Test func `a version that does not know its origin is taken over as it is`() throws {
+    let both = design([Mount(source: "/srv/b/data", target: "/d")], [Mount(source: "/srv/a/data", target: "/d")])
+    var cluster = try cluster(both)
+    let numbered = cluster.versions[0].job.json.text().replacing("b-data", with: "data-2")
+    cluster.versions[0].job = JobView(json: try JSONValue(parsing: Array(numbered.utf8)))
+    cluster.versions[0].variables = ""
+    cluster.record = cluster.record.filter { item in !["source:", "owners:", "origin"].contains { item.key.hasPrefix($0) } }
+    // This is what a revert after a wrong -host has left.
+    cluster.record["hosts"] = "wrong.test"
+    let plan = try cluster.plan(both, from: ModelCheckout(place: "clone"))
+    #expect(!plan.isChanged && plan.losses.isEmpty)
+  }
+
+  @Test func `another repository does not replace the application unasked`() throws {
+    var stranger = owner
+    stranger.repository = "team/blog"
+    #expect(try cluster(design([])).plan(design([]), from: stranger).losses.map(\.name) == ["shop", "shop.test"])
+  }
+
+  @Test func `a pipeline changes a secret that it has brought before`() throws {
+    var cluster = try cluster(design([]))
+    func deploy(_ key: String, token: String) throws -> [String] {
+      var workplace = ModelCheckout(place: "run-\(key)", key: key).workplace(design([]))
+      (workplace.token, workplace.isPipeline) = (token, true)
+      let running = try cluster.plan(design([]), from: owner).running
+      let application = try Application(compose: [], hosts: nil, at: workplace, running)
+      let plan = DeployPlan(application, running, diff: DiffView(json: ["Type": "Edited"]))
+      if plan.losses.isEmpty { cluster.apply(plan, of: design([])) }
+      return plan.losses.map(\.name)
+    }
+    #expect(try deploy("first-key", token: "ci").isEmpty)
+    #expect(try deploy("second-key", token: "ada") == ["API_KEY"])
+    #expect(try deploy("second-key", token: "ci").isEmpty)
+  }
+
+  @Test(arguments: [("forces create/destroy update", ["web:/store"]), ("forces in-place update", [])])
+  func `the VOLUME of an image is lost with its allocation`(annotation: String, names: [String]) throws {
+    let plan = try cluster(design([])).plan(design([]), from: owner)
+    var running = plan.running
+    running.imageVolumes = ["web": ["/store"]]
+    let memory: JSONValue = ["Type": "Edited", "Name": "MemoryMB", "Old": "400", "New": "160"]
+    let task: JSONValue = [
+      "Type": "Edited", "Annotations": [.string(annotation)], "Fields": [["Type": "Added", "Name": "Env[DEBUG]"]],
+      "Objects": [["Type": "Edited", "Name": "Resources", "Fields": [memory]]],
+    ]
+    let diff = DiffView(json: ["Type": "Edited", "TaskGroups": [["Type": "Edited", "Name": "web", "Tasks": [task]]]])
+    let changed = DeployPlan(plan.application, running, diff: diff)
+    #expect(changed.losses.map(\.name) == names)
+    #expect(changed.changes.last?.text == "changed: variable DEBUG, reserved memory from 400 to 160 MB")
+  }
+
+  @Test func `the record keeps what a later version has added`() throws {
+    var cluster = try cluster(design([]))
+    cluster.record["later"] = "kept"
+    cluster.apply(try cluster.plan(design([], []), from: owner), of: design([], []))
+    #expect(cluster.record["later"] == "kept")
+  }
+
+  @Test func `a new generation of a secret changes only its references`() throws {
+    let file = "services: {web: {image: 'a:1', command: ['{{ .API_KEY }}'], environment: {API_KEY: '${API_KEY}'}}}"
+    let folder = try DeployedFolder(["shop/compose.yaml": file, "shop/.env": "API_KEY=second-key"])
+    folder.agent.answers["/v1/var/nomad/jobs/shop"] = ["Items": ["API_KEY": "first-key"]]
+    folder.agent.answers["/v1/var/nomadd-deploy/shop"] = ["Items": ["secret:API_KEY": "1"]]
+    #expect(folder.deploy("-dry-run") == 0 && folder.sent.contains("${secret.job.API_KEY__2}"))
+    #expect(folder.sent.contains("{{ .API_KEY }}"))
+  }
+
+  @Test func `without a terminal a loss is refused before any write, until it is named`() throws {
+    let folder = try DeployedFolder(["shop/compose.yaml": "services: {web: {image: 'i0', expose: [80]}}"])
+    let version = try cluster(design([])).versions[0].job.json
+    folder.agent.answers["/v1/job/shop/versions"] = ["Versions": [version]]
+    func registers() -> Bool { folder.agent.writes.contains { $0.target != "/v1/images/resolve" } }
+    #expect(folder.deploy("-detach -host other.test -lose other.test -force") == 1 && !registers())
+    #expect(folder.agent.errors.hasSuffix("to accept that, add -lose shop.test\n"), "\(folder.agent.errors)")
+    #expect(folder.agent.run("deploy -host other.test \(folder.root)/shop", typed: "n") == 1 && !registers())
+    #expect(folder.deploy("-dry-run -json -host other.test") == 0 && !registers())
+    let json = try JSONValue(parsing: Array(folder.agent.output.utf8))
+    #expect(json.rows("Losses").map { $0.text("Name") } == ["shop.test"] && json.texts("Files") == ["compose.yaml"])
+    #expect(folder.deploy("-detach -host other.test -lose shop.test") == 0 && registers())
+  }
+}
