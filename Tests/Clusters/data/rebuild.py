@@ -142,7 +142,7 @@ def a_prune_removes_only_the_layers_of_collected_images(site):
         listing = f"RESTIC_PASSWORD=horse restic -r {site.repository}/state snapshots --no-lock --json --host {host}"
         return len(json.loads(site.new.run(listing)) or [])
 
-    prune = "nomad volume backup enable -detach -keep-last 1 -keep-daily 0 -keep-weekly 0"
+    prune = "nomad volume backup enable -detach -yes -keep-last 1 -keep-daily 0 -keep-weekly 0"
     site.new.run(f"{prune}; nomad volume backup now state")
     eventually(lambda: expect(count("state-global"), 1), pause=3)
     expect(count("images-global"), 2)

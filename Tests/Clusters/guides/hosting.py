@@ -191,7 +191,7 @@ def a_staging_site_has_a_password(site):
     site.write({"staging/compose.yaml": text("shop"), "staging/staging.yaml": text("login")})
     site.play("staging", "staging")
     site.sees("-u alice:wrong https://staging.example.com", "401")
-    again = "cd staging && nomad deploy -name staging -dry-run"
+    again = "cd staging && nomad deploy -name shop-staging -dry-run"
     expect_in(site.host.run(again, 1), "compose.yaml, staging.yaml; name the files")
     expect_in(site.host.run(f"{again} compose.yaml staging.yaml"), "nothing has changed")
 
@@ -269,7 +269,7 @@ def only_admitted_jobs_connect(site):
     site.play("calls")
     site.host.ask("nomad job exec blog wget -qO- http://store:8000")
     for name in ("api", "store"):
-        expect_in(site.host.run(f"nomad job exec staging wget -qO- http://{name}:8000", 1), "refused")
+        expect_in(site.host.run(f"nomad job exec shop-staging wget -qO- http://{name}:8000", 1), "refused")
 
 
 @THEN.add

@@ -153,6 +153,12 @@ def a_fresh_clone_makes_nothing_twice(site):
 
 
 @STEPS.add
+def a_wrong_host_name_is_refused(site):
+    site.play(*section("deploy.md", "When a deploy would lose something"), 1)
+    site.serves("one hunter2-a")
+
+
+@STEPS.add
 def a_release_and_its_rollback_leave_the_database_alone(site):
     database, commit = site.instances("db"), site.commit("two")
     site.play(*section("deploy.md", "Release a change"))
@@ -258,12 +264,12 @@ def a_staging_copy_has_its_own_data_until_it_is_removed(site):
     site.write("../staging/.env", secrets.text)
     site.play(command, folder="staging")
     site.serves("three " + re.search("SECRET_KEY=(.*)", secrets.text)[1], STAGING)
-    expect(site.volumes(), ["shop-data", "staging-data"])
-    expect_in(site.run("echo yes | nomad job remove staging", 1), "nothing was changed")
+    expect(site.volumes(), ["shop-data", "shop-staging-data"])
+    expect_in(site.run("echo yes | nomad job remove shop-staging", 1), "nothing was changed")
     # Without a terminal, the answer is not echoed.
     (removal,) = section("deploy.md", "Remove an application")
-    removal.text = removal.text.replace("job: staging\n", "job:\n")
-    site.play(removal, answer="staging\n")
+    removal.text = removal.text.replace("job: shop-staging\n", "job:\n")
+    site.play(removal, answer="shop-staging\n")
     expect(site.volumes(), ["shop-data"])
     expect("staging" in site.run("nomad job status; nomad var list"), False)
     site.serves("three hunter2-b")

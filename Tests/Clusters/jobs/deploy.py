@@ -117,9 +117,26 @@ def a_fresh_clone_makes_nothing_twice(site):
 
 
 @STEPS.add
+def a_slip_in_another_checkout_changes_nothing(site):
+    state = site.host.api("/v1/job/shop")["Version"], site.run("nomad var get -out json nomad/jobs/shop | cksum")
+    for slip, loss in {
+            "echo SECRET_KEY=change-me >.env": "SECRET_KEY",
+            "sed -i 's/data:.data/.\\/store:\\/data/' compose.yaml": "default--shop-data",
+            "sed -i 's/\"..nginx.conf:[^ ]* //' compose.yaml": "front:/etc/nginx/nginx.conf",
+            "rm -rf .git; git init -q; git -c user.name=b -c user.email=b@b commit -qm b --allow-empty": "shop"}.items():
+        expect_in(site.run(f"git clone -q . ../slip; cd ../slip; {slip}; nomad deploy -name shop", 1), f"-lose {loss}\n")
+        site.run("rm -rf ../slip")
+    expect_in(site.run("cd ../clone; rm nginx.conf; nomad deploy -name shop"), "nothing has changed")
+    expect((site.host.api("/v1/job/shop")["Version"], site.run("nomad var get -out json nomad/jobs/shop | cksum")), state)
+
+
+@STEPS.add
 def a_release_replaces_only_what_has_changed(site):
     before, commit = site.instances("front", "db"), site.commit("two", "b")
-    site.run("git archive --add-file=.env HEAD | nomad deploy -name shop -")
+    # The folder has set the secret, and an archive is another checkout.
+    command = "git archive --add-file=.env HEAD | nomad deploy -name shop"
+    expect_in(site.run(f"{command} -", 1), "add -lose SECRET_KEY")
+    site.run(f"{command} -lose SECRET_KEY -")
     site.serves("two hunter2-b store 1 one two")
     expect(site.instances("front", "db"), before)
     expect_in(site.run("nomad job history shop"), commit)
@@ -129,7 +146,7 @@ def a_release_replaces_only_what_has_changed(site):
 def a_broken_release_costs_nothing(site):
     before = site.instances("front", "web", "db")
     site.commit("broken", "c")
-    expect_in(site.run("nomad deploy", 1), "migrating to broken")
+    expect_in(site.run("nomad deploy -lose SECRET_KEY", 1), "migrating to broken")
     site.serves("two hunter2-b store 1 one two")
     expect_in(site.run("git reset -q --hard HEAD~ && rm .env && nomad deploy"), "nothing has changed")
     expect(site.instances("front", "web", "db"), before)
@@ -228,7 +245,29 @@ def a_deployer_gets_the_url_and_keeps_it(site):
     site.host.run("nomad ingress init -email you@example.com -domain example.com -acme-server https://127.0.0.1:1/dir")
     for command in ("nomad deploy -host shop.example.com", "nomad deploy"):
         expect_in(site.run(command), "https://shop.example.com")
+    site.run("nomad deploy -detach -host wrong.example.com -lose shop.example.com; nomad job revert shop")
+    expect_in(site.run("nomad deploy"), "nothing has changed", "https://shop.example.com")
     expect_in(site.run("nomad deploy -name copy -host shop.example.com", 1), "the job shop has the route")
+
+
+@RARER.add
+def mounts_stay_what_they_are(site):
+    def service(name, *mounts):
+        return f"""  {name}: {{build: ., command: httpd -f -h /, stop_signal: SIGKILL, restart: always,
+          volumes: [{", ".join(mount + ":nocopy" for mount in mounts)}]}}\n"""
+
+    def deploy(*services):
+        (site.host.root / "wiki/compose.yaml").write_text("name: wiki\nservices:\n" + "".join(services))
+        return site.run("nomad deploy ../wiki")
+
+    site.run("mkdir ../wiki; cp -a root ../wiki; (cat Dockerfile; echo VOLUME /store) >../wiki/Dockerfile")
+    web = service("web", "/srv/web/data:/data", "./data/uploads:/uploads")
+    deploy(web)
+    site.run("nomad job exec wiki web sh -c 'echo own >/data/a; echo shared >/uploads/a'")
+    deploy(service("search", "/srv/search/data:/data", "./data:/backup"), web)
+    expect(site.run("nomad job exec wiki search sh -c 'cat /backup/uploads/a; echo /data/*'"), "shared\n/data/*\n")
+    expect_in(site.run("nomad job exec wiki web cat /data/a"), "own")
+    expect_in(site.run("echo new >../wiki/root/edition; nomad deploy ../wiki", 1), "-lose web:/store")
 
 
 @RARER.add

@@ -132,7 +132,7 @@ def rehearsal(site):
     expect(listing(spare.data / "host_volumes" / site.directory("db").name), site.content)
     expect(sleepers(99952), mailers)
     eventually(lambda: expect_in(spare.run("nomad status"), "only reads", "nomad volume backup take-over"), 90, 1)
-    expect_in(spare.run("nomad volume backup enable -keep-last 1", 1), "only reads")
+    expect_in(spare.run("nomad volume backup enable -yes -keep-last 1", 1), "only reads")
     expect_in(spare.run("nomad volume backup now db", 1), "only reads")
     expect_in(spare.run("nomad volume backup status"), "the last 1, 90 daily")
     expect(files(), before)

@@ -50,7 +50,7 @@ def stale_lock(site):
 @STEPS.add
 def long_pause(site):
     """It ends in time, and the check that would restart the task does not fail."""
-    site.enable("-detach -max-pause 8s -keep-last 1 -keep-daily 0 -keep-weekly 0")
+    site.enable("-detach -max-pause 8s -yes -keep-last 1 -keep-daily 0 -keep-weekly 0")
     with holding(site.two, "rsync", "--recursive?--delete"):
         site.refuses("volume backup now db", "within a pause of 8s")
     site.await_counting("db")
@@ -59,7 +59,7 @@ def long_pause(site):
 
 @STEPS.add
 def killed_in_pause(site):
-    site.enable("-detach -max-pause 10m -keep-last 1 -keep-daily 0 -keep-weekly 0")
+    site.enable("-detach -max-pause 10m -yes -keep-last 1 -keep-daily 0 -keep-weekly 0")
     file = site.directory("db") / "a"
     with holding(site.two, "rsync", "--recursive?--delete") as held:
         backup = site.begin("volume backup now db")

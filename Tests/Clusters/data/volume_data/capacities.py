@@ -173,7 +173,7 @@ def no_room(site):
     expect((site.directory("restored") / "mapped").read_text(), "2")
     expect_in(site.restic("volumes", "snapshots --json"), "unfinished")
     site.two.run(f"umount {VOLUMES}/.work")
-    site.enable("-detach -keep-last 1 -keep-daily 0 -keep-weekly 0")
+    site.enable("-detach -yes -keep-last 1 -keep-daily 0 -keep-weekly 0")
     site.back_up("folder")
     site.enable()
     wait("the prune", lambda: "unfinished" not in site.restic("volumes", "snapshots --json"), 120, 3)
