@@ -122,6 +122,11 @@ public struct ComposeConversion {
   public let routes: [Route]
   /// What was left out or works differently, each as `compose.yaml:12, 30: sentence`.
   public let notes: [String]
+  /// The Compose files and the files of variables that were read, in that order of reading, from the host's
+  /// `directory` where possible.
+  public let files: [String]
+  /// The files and folders outside the host's `directory` that go into the job or a build, with links resolved.
+  public let outsideFiles: [String]
 
   /// Merges `paths` as `docker compose -f` does; a folder stands for the files that Compose would find in it.
   /// `name` replaces the project's name. `hosts`, each `[SERVICE[:PORT]=]NAME`, replace the host names in the files.

@@ -7,6 +7,8 @@ struct ComposeProject {
   /// The services of the active profiles, each with its complete `environment`.
   let services: [ComposeValue.Member]
   let variables: ComposeVariables
+  /// See `ComposeConversion.files`.
+  let files: [String]
 }
 
 /// Reads Compose files, with their variables, overrides, `include`, `extends` and profiles.
@@ -14,6 +16,7 @@ struct ComposeLoader {
   private let host: ComposeHost
   private var variables: ComposeVariables
   private(set) var notes = ComposeNotes()
+  private var filesRead: [String] = []
   private static let depthMax = 16
 
   init(host: ComposeHost) {
@@ -72,7 +75,7 @@ struct ComposeLoader {
       try completeEnvironment(of: service)
       services.append((name, service))
     }
-    return ComposeProject(name: name, root: root, services: services, variables: variables)
+    return ComposeProject(name: name, root: root, services: services, variables: variables, files: filesRead.distinct)
   }
 
   private func files(at path: String) -> [String] {
@@ -87,13 +90,14 @@ struct ComposeLoader {
     return ["yml", "yaml"].map { "\(stem).override.\($0)" }.first { host.entry($0) != .missing }
   }
 
-  private func text(_ path: String, for user: ComposeValue?) throws -> String {
+  private mutating func text(_ path: String, for user: ComposeValue?) throws -> String {
+    filesRead.append(host.relative(path))
     if let text = host.text(path) { return text }
     let problem = host.entry(path) == .missing ? "does not exist" : "is no readable text file"
     throw ComposeError("\(host.relative(path)) \(problem).", at: user?.place)
   }
 
-  private func parse(_ path: String, base: String, for user: ComposeValue?) throws -> ComposeValue {
+  private mutating func parse(_ path: String, base: String, for user: ComposeValue?) throws -> ComposeValue {
     try ComposeYAML.value(of: text(path, for: user), in: ComposePlace(file: host.relative(path), base: base))
   }
 

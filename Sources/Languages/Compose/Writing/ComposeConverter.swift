@@ -79,7 +79,7 @@ final class ComposeConverter {
         .init(
           name: name(of: $0), specification: try Self.formatted(specification(of: $0)),
           companion: companion(of: $0).map(name))
-      }, builds: builds, routes: routes.distinct, notes: notes.lines)
+      }, builds: builds, routes: routes.distinct, notes: notes.lines, files: project.files, outsideFiles: [])
   }
 
   private static func formatted(_ body: JobText) throws -> String {
