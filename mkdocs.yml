@@ -101,6 +101,7 @@ nav:
           - docs/reference/volumes.md
           - docs/reference/consul.md
           - docs/reference/vault.md
+      - docs/reference/compose.md
       - docs/reference/settings.md
       - docs/reference/command.md
       - docs/reference/api.md

@@ -22,6 +22,10 @@ public struct ComposeHost {
   /// Anybody who may deploy in the namespace can have written it, so it gives only values: it stands in for a file of
   /// variables or a secret, reads no variable of `environment`, and chooses no file, service or variable.
   public var remembered: (String) -> String? = { _ in nil }
+  /// Where a path leads when all its links are followed, as far as it exists.
+  public var resolve: (String) -> String = { $0 }
+  /// The folder into which an archive was unpacked, if the files came as one. Nothing outside it is read.
+  public var archive: String?
   /// The namespace that the user works in, if one is set. A token limited to it mounts only `NAMESPACE--*`.
   public var namespace = ""
   /// Why the ingress would refuse a Traefik tag; nil if it would not.
@@ -67,7 +71,7 @@ public struct ComposeError: Error, Equatable, CustomStringConvertible {
 
   init(_ text: String, at place: ComposePlace?) { description = place.map { "\($0): \(text)" } ?? text }
 
-  init(remembered variable: String, chooses what: String, at place: ComposePlace) {
+  init(remembered variable: String, chooses what: String, at place: ComposePlace?) {
     self.init(
       "\(variable) is only remembered from the last release, so it may not choose \(what). Set it in your shell.",
       at: place)
@@ -100,8 +104,11 @@ public struct ComposeConversion {
     public let image: String
     /// The words after `docker`, from `build` on, for the host's `directory`.
     public let arguments: [String]
-    /// The secret build arguments, which `arguments` only names. The engine needs them in its environment.
+    /// What the engine needs in its environment: above all the secrets, which `arguments` only names. Each name is an
+    /// identifier, and a file chooses none that could steer a program.
     public let environment: [String: String]
+    /// Whether it needs the image of an earlier build, which no registry has.
+    public let startsFromOwnImage: Bool
   }
 
   /// A host name that the ingress sends to a service.
@@ -118,11 +125,12 @@ public struct ComposeConversion {
   public let variablePath: String
   public let secrets: [Secret]
   public let volumes: [Volume]
+  /// In the order in which they have to be built.
   public let builds: [Build]
   public let routes: [Route]
   /// What was left out or works differently, each as `compose.yaml:12, 30: sentence`.
   public let notes: [String]
-  /// The Compose files and the files of variables that were read, in that order of reading, from the host's
+  /// The Compose files and the files of variables that were read, in the order of reading, from the host's
   /// `directory` where possible.
   public let files: [String]
   /// The files and folders outside the host's `directory` that go into the job or a build, with links resolved.
@@ -134,9 +142,11 @@ public struct ComposeConversion {
   public static func convert(_ paths: [String], name: String? = nil, hosts: [String] = [], on host: ComposeHost) throws
     -> Self
   {
-    var loader = ComposeLoader(host: host)
-    let project = try loader.project(paths, named: name)
-    return try ComposeConverter(project, notes: loader.notes, host: host).conversion(hosts: hosts)
+    try ComposeFence.around(host) { fence in
+      var loader = ComposeLoader(fence)
+      let project = try loader.project(paths, named: name)
+      return try ComposeConverter(project, notes: loader.notes, fence: fence).conversion(hosts: hosts)
+    }
   }
 }
 

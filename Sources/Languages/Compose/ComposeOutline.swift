@@ -23,14 +23,26 @@ public struct ComposeOutline {
 
   /// Takes the arguments of `ComposeConversion.convert`. Throws a `ComposeError`.
   public static func read(_ paths: [String], name: String?, on host: ComposeHost) throws -> Self {
-    var loader = ComposeLoader(host: host)
-    return try loader.outline(paths, named: name)
+    try ComposeFence.around(host) { fence in
+      var loader = ComposeLoader(fence)
+      return try loader.outline(paths, named: name)
+    }
+  }
+
+  /// Whether `COMPOSE_FILE` names the files of the host's `directory`. Throws a `ComposeError`.
+  public static func hasChosenFiles(on host: ComposeHost) throws -> Bool {
+    try ComposeFence.around(host) { fence in
+      var loader = ComposeLoader(fence)
+      return try loader.filesOfVariable(in: host.directory) != nil
+    }
   }
 
   /// The variables that the files refer to. Throws a `ComposeError`.
   public static func variables(_ paths: [String], name: String, on host: ComposeHost) throws -> [Variable] {
-    var loader = ComposeLoader(host: host)
-    let all = try loader.project(paths, named: name).variables
+    let all = try ComposeFence.around(host) { fence in
+      var loader = ComposeLoader(fence)
+      return try loader.project(paths, named: name).variables
+    }
     return (all.uses + all.passed).map { Variable(name: $0.name, value: $0.value, isSet: all.values[$0.name] != nil) }
   }
 }

@@ -42,27 +42,4 @@ extension String {
     }
     return name
   }
-
-  /// Splits a command as Compose does: quotes and backslashes count, and nothing is expanded. Nil for an open quote.
-  var shellWords: [String]? {
-    var words: [String] = []
-    var word: String?
-    var quote: Character?
-    var rest = self[...]
-    while let next = rest.popFirst() {
-      if next == "\\", quote != "'", let escaped = rest.popFirst() {
-        word = (word ?? "") + (escaped == "n" ? "\n" : escaped == "t" ? "\t" : String(escaped))
-      } else if next == quote {
-        quote = nil
-      } else if quote == nil, next == "'" || next == "\"" {
-        quote = next
-        word = word ?? ""
-      } else if quote == nil, next.isWhitespace {
-        if let finished = word.take() { words.append(finished) }
-      } else {
-        word = (word ?? "") + String(next)
-      }
-    }
-    return quote == nil ? words + (word.map { [$0] } ?? []) : nil
-  }
 }

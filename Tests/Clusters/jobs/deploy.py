@@ -238,6 +238,47 @@ def a_job_file_gets_its_build_and_its_volume(site):
     expect_in(site.run("nomad deploy notes.nomad.hcl"), "nothing has changed")
 
 
+BUILT = {
+    ".env": "COMPOSE_FILE=main.yaml\nNPM_TOKEN=hunter2-n\nHOST_KEY=tcp://hunter2:1\nLOGIN=\"hunter2 'l'\"\n",
+    "main.override.yaml": "services: {development: {image: none}}\n",
+    "main.yaml": """
+name: built
+services:
+  app:
+    build: {context: app, args: {NPM_TOKEN: $NPM_TOKEN, DOCKER_HOST: $HOST_KEY}, secrets: [login]}
+    command: httpd -f
+    stop_signal: SIGKILL
+  base: {build: base, scale: 0}
+secrets: {login: {environment: LOGIN}}
+""",
+    "base/Dockerfile": "FROM scratch\nCOPY root /\n",
+    "app/Dockerfile": """FROM built-base
+ARG NPM_TOKEN
+ARG DOCKER_HOST
+RUN --mount=type=secret,id=login echo $NPM_TOKEN $DOCKER_HOST $(cat /run/secrets/login) >/seen
+""",
+}
+
+
+@RARER.add
+def a_build_gets_its_secrets_and_its_base(site):
+    for name, text in BUILT.items():
+        path = site.host.root / "built" / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+    site.run("cp -a root ../built/base && cd ../built && nomad deploy")
+    seen = site.host.ask("docker run --rm --network none built-app:1 cat /seen")
+    expect(seen.strip(), "hunter2-n tcp://hunter2:1 hunter2 'l'")
+    expect(sorted(group["Name"] for group in site.host.api("/v1/job/built")["TaskGroups"]), ["app", "base"])
+
+
+@RARER.add
+def an_archive_reads_only_itself(site):
+    site.run("""mkdir ../linked && cd ../linked && ln -s $PWD/../shop/.env note.txt
+        echo 'services: {a: {image: a, volumes: [./note.txt:/note.txt]}}' >compose.yaml""")
+    expect_in(site.run("tar -cC ../linked . | nomad deploy -name linked -", 1), "note.txt leads out of the archive")
+
+
 @marks.docker
 @marks.peers("traefik")
 @marks.lasts(6)

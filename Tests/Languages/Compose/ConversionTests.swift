@@ -10,10 +10,12 @@ struct Converted {
   let job: JSONObject
 
   init(
-    _ yaml: String, _ others: [String: String] = [:], namespace: String = "", name: String? = nil, hosts: [String] = []
+    _ yaml: String, _ others: [String: String] = [:], namespace: String = "", name: String? = nil, hosts: [String] = [],
+    adjust: (inout ComposeHost) -> Void = { _ in }
   ) throws {
     let files = Dictionary(
-      uniqueKeysWithValues: others.map { ("/shop/" + $0, Array($1.utf8)) } + [("/shop/compose.yaml", Array(yaml.utf8))])
+      uniqueKeysWithValues: others.map { (($0.hasPrefix("/") ? "" : "/shop/") + $0, Array($1.utf8)) }
+        + [("/shop/compose.yaml", Array(yaml.utf8))])
     @Sendable func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : "/shop/" + path }
     @Sendable func below(_ path: String) -> [String] {
       files.keys.filter { $0.hasPrefix(path + "/") }.map { String($0.dropFirst(path.count + 1)) }
@@ -24,6 +26,7 @@ struct Converted {
     }
     var host = ComposeHost(directory: "/shop", environment: [:], entry: entry) { files[$0] }
     host.namespace = namespace
+    adjust(&host)
     result = try .convert(["."], name: name, hosts: hosts, on: host)
     var request = JobFileRequest(name: "job", bytes: Array(result.job.utf8), random: RandomSource(seed: 1))
     request.files = JobFileSystem(

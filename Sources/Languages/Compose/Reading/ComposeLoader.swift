@@ -13,22 +13,27 @@ struct ComposeProject {
 
 /// Reads Compose files, with their variables, overrides, `include`, `extends` and profiles.
 struct ComposeLoader {
+  private let fence: ComposeFence
   private let host: ComposeHost
   private var variables: ComposeVariables
   private(set) var notes = ComposeNotes()
+  /// The folders whose variables have been read.
+  private var projectFolders: Set<String> = []
   private var filesRead: [String] = []
   private static let depthMax = 16
 
-  init(host: ComposeHost) {
-    self.host = host
+  init(_ fence: ComposeFence) {
+    self.fence = fence
+    host = fence.host
     variables = ComposeVariables(host.environment)
   }
 
   mutating func outline(_ given: [String], named wanted: String?) throws -> ComposeOutline {
-    let paths = given.flatMap { files(at: host.absolute($0, from: host.directory)) }
-    guard let first = paths.first else { throw ComposeError("Name a Compose file.", at: nil) }
-    let base = first.parentFolder
-    try addVariables(from: base + "/.env")
+    try outline(of: chooseFiles(given), named: wanted)
+  }
+
+  private mutating func outline(of paths: [String], named wanted: String?) throws -> ComposeOutline {
+    let base = paths[0].parentFolder
     var name = base.lastComponent
     var isNamed = wanted != nil || variables.values["COMPOSE_PROJECT_NAME"] != nil
     var services: Set<String> = []
@@ -50,12 +55,13 @@ struct ComposeLoader {
   }
 
   mutating func project(_ given: [String], named wanted: String?) throws -> ComposeProject {
-    let name = try outline(given, named: wanted).name
-    let paths = given.flatMap { files(at: host.absolute($0, from: host.directory)) }
+    let paths = try chooseFiles(given)
+    let name = try outline(of: paths, named: wanted).name
     let first = paths[0]
     let base = first.parentFolder
     variables.define("COMPOSE_PROJECT_NAME", as: name)
     let root = try load(paths, base: base, for: nil, depth: 0)
+    noteVariables(at: root.place)
     if paths.count == 1, let path = override(of: first).map(host.relative) {
       notes.add("This file was not read. To merge it, name it too.", at: ComposePlace(file: path, base: base))
     }
@@ -78,6 +84,64 @@ struct ComposeLoader {
     return ComposeProject(name: name, root: root, services: services, variables: variables, files: filesRead.distinct)
   }
 
+  // MARK: Compose's own variables
+
+  /// Reads the project's variables, and returns the absolute paths of its Compose files, at least one.
+  private mutating func chooseFiles(_ given: [String]) throws -> [String] {
+    let named = given.map { host.absolute($0, from: host.directory) }
+    guard let first = named.first else { throw ComposeError("Name a Compose file.", at: nil) }
+    var paths = named.flatMap(files)
+    if named.count == 1, case .folder = host.entry(first) {
+      paths = try filesOfVariable(in: first) ?? paths
+      // A later deploy that lacks the variable must not release the override for development.
+      variables.passed.append(("COMPOSE_FILE", variables.values["COMPOSE_FILE", default: ""]))
+    }
+    try addProjectVariables(in: paths[0].parentFolder)
+    if paths == named, let list = variables.values["COMPOSE_FILE"], !list.isEmpty {
+      let place = ComposePlace(file: host.relative(first), base: first.parentFolder)
+      notes.add("COMPOSE_FILE is left out, because the files were named.", at: place)
+    }
+    return paths
+  }
+
+  /// The files that `COMPOSE_FILE` names, in the shell or in the folder's `.env`; nil if it names none.
+  mutating func filesOfVariable(in folder: String) throws -> [String]? {
+    try addProjectVariables(in: folder)
+    guard let list = variables.values["COMPOSE_FILE"], !list.isEmpty else { return nil }
+    // To ignore a remembered value would release other files than the last time.
+    for name in ["COMPOSE_FILE", "COMPOSE_PATH_SEPARATOR"] where variables.fromMemory.contains(name) {
+      throw ComposeError(remembered: name, chooses: "the Compose files", at: nil)
+    }
+    let separator = variables.values["COMPOSE_PATH_SEPARATOR"].flatMap { $0.isEmpty ? nil : $0 } ?? ":"
+    let paths = list.split(separator: separator).map { host.absolute(String($0), from: folder) }
+    return paths.isEmpty ? nil : paths
+  }
+
+  /// Reads a folder's `.env`, or what the shell asks for instead.
+  private mutating func addProjectVariables(in folder: String) throws {
+    guard projectFolders.insert(folder).inserted else { return }
+    let others = host.environment["COMPOSE_ENV_FILES", default: ""].fields(",")
+    for path in others.reversed().map({ host.absolute($0, from: host.directory) }) {
+      if host.substitute(for: path) == nil { _ = try text(path, for: nil) }
+      try addVariables(from: path)
+    }
+    let isDisabled = host.environment["COMPOSE_DISABLE_ENV_FILE"]?.lowercased().isOne(of: "1 t true") == true
+    if others.isEmpty, !isDisabled { try addVariables(from: folder + "/.env") }
+  }
+
+  private mutating func noteVariables(at place: ComposePlace) {
+    for (name, value) in variables.values where name.hasPrefix("COMPOSE_") && !value.isEmpty {
+      let isUsed = variables.uses.contains { $0.name == name }
+      let unknown: ComposeKey.Fate = isUsed ? .moot : .leftOut("Compose has no such variable.")
+      guard
+        case .leftOut(let remedy) = ComposeKey.variables.first(where: { $0.path == name })?.fate(of: value) ?? unknown
+      else { continue }
+      notes.add(ComposeKey.omission(of: name, remedy), at: place)
+    }
+  }
+
+  // MARK: Files
+
   private func files(at path: String) -> [String] {
     guard case .folder(let names) = host.entry(path) else { return [path] }
     let usual = ComposeOutline.usualFiles
@@ -91,6 +155,7 @@ struct ComposeLoader {
   }
 
   private mutating func text(_ path: String, for user: ComposeValue?) throws -> String {
+    try fence.admit(path, at: user?.place)
     filesRead.append(host.relative(path))
     if let text = host.text(path) { return text }
     let problem = host.entry(path) == .missing ? "does not exist" : "is no readable text file"
@@ -113,13 +178,13 @@ struct ComposeLoader {
     try variables.expand(root, &notes)
     for (_, service) in root.peek("services")?.members ?? [] {
       if let build = service.peek("build"), build.text != nil {
-        build.content = .map([("context", build.derived(build.content))])
+        build.content = .map([("context", build.copy())])
       }
       if let files = service.peek("env_file"), files.text != nil {
-        files.content = .list([files.derived(files.content)])
+        files.content = .list([files.copy()])
       }
       for key in ["environment", "labels", "sysctls", "depends_on", "networks"] { try service.peek(key)?.turnIntoMap() }
-      try service.peek("build")?.peek("args")?.turnIntoMap()
+      for key in ["args", "additional_contexts"] { try service.peek("build")?.peek(key)?.turnIntoMap() }
       try service.peek("deploy")?.peek("labels")?.turnIntoMap()
     }
     return root
@@ -196,9 +261,14 @@ struct ComposeLoader {
     }
     variables.values = outer
     for (name, value) in service.peek("environment")?.members ?? [] {
-      let text = value.elements.isEmpty ? outer[name] : try value.string()
-      if value.elements.isEmpty { variables.passed.append((name, text ?? "")) }
-      all.set(name, text.map { ComposeValue(.text($0), at: value.place, sources: value.sources) })
+      guard value.elements.isEmpty else {
+        _ = try value.string()
+        all.set(name, value)
+        continue
+      }
+      variables.passed.append((name, outer[name] ?? ""))
+      all.set(name, variables.traced(name).map { ComposeValue($0, at: value.place) })
+      all.peek(name)?.tracedName = value.tracedName
     }
     service.set("environment", all)
   }

@@ -16,22 +16,33 @@ final class ComposeValue {
   var place: ComposePlace
   /// The YAML tag, such as `!reset`.
   var tag = ""
-  /// The variables that went into its text, or into the texts of its list, in their order.
-  var sources: [(name: String, value: String)]
+  /// Its text with the variables that went into it; nil if it is as written.
+  private var trace: TracedText?
+  /// For a member that was an entry `NAME=VALUE` of a list, that name with the variables that went into it.
+  var tracedName = TracedText()
   /// A variable that went into its text, and whose value is from `ComposeHost.remembered`.
   var rememberedSource: String?
   private var isUsed = false
 
-  init(_ content: Content, at place: ComposePlace, sources: [(name: String, value: String)] = []) {
-    self.sources = sources
+  init(_ content: Content, at place: ComposePlace) {
     self.content = content
     self.place = place
   }
 
-  /// A value that was made from the same variables.
-  func derived(_ content: Content) -> ComposeValue {
-    let result = ComposeValue(content, at: place, sources: sources)
-    result.rememberedSource = rememberedSource
+  convenience init(_ traced: TracedText, at place: ComposePlace) {
+    self.init(.null, at: place)
+    self.traced = traced
+  }
+
+  /// Empty unless it is a single value.
+  var traced: TracedText {
+    get { text.map { trace ?? TracedText($0) } ?? TracedText() }
+    set { (content, trace) = (.text(newValue.text), newValue) }
+  }
+
+  func copy() -> ComposeValue {
+    let result = ComposeValue(content, at: place)
+    (result.trace, result.rememberedSource) = (trace, rememberedSource)
     return result
   }
 
@@ -77,6 +88,8 @@ final class ComposeValue {
     for member in useMembers() { member.value.dismiss() }
     if case .list(let elements) = content { for element in elements { element.dismiss() } }
   }
+
+  func markUsed() { isUsed = true }
 
   /// The keys that nothing has looked at, with paths such as `deploy.placement`.
   var unused: [Member] {
@@ -129,9 +142,12 @@ final class ComposeValue {
   }
 
   /// A command, from a list or a line.
-  func words() throws -> [String] {
-    guard let text else { return try elements.map { try $0.string() } }
-    guard let words = text.shellWords else { throw expected("a closing quote") }
+  func tracedWords() throws -> [TracedText] {
+    guard text != nil else {
+      for element in elements { _ = try element.string() }
+      return elements.map(\.traced)
+    }
+    guard let words = traced.shellWords else { throw expected("a closing quote") }
     return words
   }
 
@@ -142,9 +158,17 @@ final class ComposeValue {
     guard case .list(let elements) = content else { return }
     content = .map([])
     for element in elements {
-      let (name, value) = try element.string().cut(at: "=")
-      if value == nil { try element.requireLocalChoice(of: "a name") }
-      set(name, element.derived(value.map(Content.text) ?? .null))
+      _ = try element.string()
+      let (name, value) = element.traced.cut(at: "=")
+      let member = element.copy()
+      member.tracedName = name
+      if let value {
+        member.traced = value
+      } else {
+        try element.requireLocalChoice(of: "a name")
+        member.content = .null
+      }
+      set(name.text, member)
     }
   }
 

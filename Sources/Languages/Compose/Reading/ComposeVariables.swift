@@ -12,6 +12,8 @@ struct ComposeVariables {
   private(set) var fromMemory: Set<String> = []
   /// The variables that the text which is being expanded has read.
   private var reads: [String] = []
+  /// How the values of the files of variables were made from other variables.
+  private var traces: [TracedText.Source: TracedText] = [:]
   private static let depthMax = 32
 
   /// `values` are those of the shell.
@@ -27,28 +29,38 @@ struct ComposeVariables {
     fromMemory.remove(name)
   }
 
-  private mutating func lookUp(_ name: String) -> String? {
+  /// The value of a variable; nil if it is not set.
+  func traced(_ name: String) -> TracedText? {
+    values[name].map { (traces[.init(name: name, value: $0)] ?? TracedText($0)).named(name) }
+  }
+
+  private mutating func lookUp(_ name: String) -> TracedText? {
     if values[name] != nil { reads.append(name) }
-    return values[name]
+    return traced(name)
+  }
+
+  /// For a word of a Dockerfile. One with a form of reference that Compose lacks stays as it is, for the engine.
+  func filling(_ word: String) -> String {
+    var (copy, notes) = (self, ComposeNotes())
+    return (try? copy.expand(word[...], at: ComposePlace(file: "", base: ""), &notes).text) ?? word
   }
 
   mutating func expand(_ value: ComposeValue, _ notes: inout ComposeNotes) throws {
-    let earlier = uses.count
-    defer { value.sources = Array(uses[earlier...]) }
     switch value.content {
     case .null: break
     case .text(let text):
       reads = []
-      value.content = .text(try expand(text[...], at: value.place, &notes))
+      value.traced = try expand(text[...], at: value.place, &notes)
       value.rememberedSource = reads.first(where: fromMemory.contains)
     case .list(let elements): for element in elements { try expand(element, &notes) }
     case .map(let members): for member in members { try expand(member.value, &notes) }
     }
   }
 
-  private mutating func expand(_ text: Substring, at place: ComposePlace, _ notes: inout ComposeNotes) throws -> String
+  private mutating func expand(_ text: Substring, at place: ComposePlace, _ notes: inout ComposeNotes) throws
+    -> TracedText
   {
-    var result = ""
+    var result = TracedText()
     var rest = text
     while let next = rest.popFirst() {
       if next == "$", rest.first == "{" {
@@ -58,15 +70,15 @@ struct ComposeVariables {
           return depth == 0 || depth > Self.depthMax
         }
         guard let end, depth == 0 else { throw Self.malformed(at: place) }
-        result += try resolve(rest[..<end].dropFirst(), at: place, &notes)
+        result.letters += try resolve(rest[..<end].dropFirst(), at: place, &notes).letters
         rest = rest[end...].dropFirst()
       } else if next == "$", let first = rest.first, first.isOfName, !first.isNumber {
         let name = rest.prefix(while: \.isOfName)
-        result += try resolve(name, at: place, &notes)
+        result.letters += try resolve(name, at: place, &notes).letters
         rest = rest[name.endIndex...]
       } else {
         if next == "$", rest.first == "$" { rest.removeFirst() }
-        result.append(next)
+        result.letters.append((next, []))
       }
     }
     return result
@@ -78,7 +90,7 @@ struct ComposeVariables {
 
   /// `reference` is what stands between the braces.
   private mutating func resolve(_ reference: Substring, at place: ComposePlace, _ notes: inout ComposeNotes) throws
-    -> String
+    -> TracedText
   {
     let name = String(reference.prefix(while: \.isOfName))
     guard !name.isEmpty else { throw Self.malformed(at: place) }
@@ -86,17 +98,17 @@ struct ComposeVariables {
     var value = lookUp(name)
     if rest.first == ":" {
       rest.removeFirst()
-      if value == "" { value = nil }
+      if value?.letters.isEmpty == true { value = nil }
     }
     switch rest.popFirst() {
     case nil: if value == nil { notes.add("The variable \(name) is not set, so it is empty.", at: place) }
-    case "-": if value == nil { value = try expand(rest, at: place, &notes) }
-    case "+": return value == nil ? "" : try expand(rest, at: place, &notes)
+    case "-": if value == nil { value = try expand(rest, at: place, &notes).named(name) }
+    case "+": return value == nil ? TracedText() : try expand(rest, at: place, &notes)
     case "?": if value == nil { throw ComposeError("Set \(name), as in .env. \(rest)".trimmed(), at: place) }
     default: throw Self.malformed(at: place)
     }
-    uses.append((name, value ?? ""))
-    return value ?? ""
+    uses.append((name, value?.text ?? ""))
+    return value ?? TracedText()
   }
 
   /// The lines `NAME=VALUE` of `.env` or an `env_file`. A value may refer to `values` and to earlier lines, but
@@ -116,9 +128,8 @@ struct ComposeVariables {
       let name = String(key).trimmed()
       let rest = line[key.endIndex...].dropFirst()
       let start = rest.drop(while: \.isWhitespace)
-      let earlier = uses.count
       reads = []
-      var value = key == line ? lookUp(name) : String(rest)
+      var value = key == line ? lookUp(name) : TracedText(String(rest))
       if !isRaw, start.first == "\"" || start.first == "'" {
         value = try expand(Self.unquote(start, &lines, at: place)[...], at: place, &notes)
       } else if !isRaw, key != line {
@@ -134,11 +145,12 @@ struct ComposeVariables {
       }
       if outer[name] == nil {
         let isFromMemory = isRemembered || reads.contains(where: fromMemory.contains)
-        define(name, as: value)
+        define(name, as: value.text)
+        traces[.init(name: name, value: value.text)] = value
         if shellSource != nil { fromShell.insert(name) }
         if isFromMemory { fromMemory.insert(name) }
       }
-      members.append((name, ComposeValue(.text(value), at: place, sources: Array(uses[earlier...]))))
+      members.append((name, ComposeValue(value, at: place)))
     }
     return members
   }

@@ -16,7 +16,6 @@ struct ComposeBinding {
   init(_ entry: ComposeValue, isPublished: Bool) throws {
     self.entry = entry
     self.isPublished = isPublished
-    for key in ["mode", "name", "app_protocol"] { entry[key]?.dismiss() }
     isUDP = (entry["protocol"]?.text ?? entry.text?.cut(at: "/").tail) == "udp"
     var parts = entry.text?.cut(at: "/").head.split(separator: ":", omittingEmptySubsequences: false) ?? []
     targets = try Self.range(parts.popLast().map(String.init) ?? entry["target"]?.text ?? "", entry)

@@ -10,7 +10,7 @@ extension ComposeConverter {
       own.map { ComposePort(target: $0, published: service.isOnHost ? $0 : nil, isPublic: false) } + service.ports
     secrets.begin(service.name)
     var environment = (service["environment"]?.useMembers() ?? []).map {
-      (name: $0.name, text: secrets.hiding(variable: $0.name, $0.value.text ?? "", from: $0.value))
+      (name: $0.name, text: secrets.hiding(variable: $0.name, $0.value.traced))
     }
     let check = try check(of: service, environment: &environment)
     let release = ComposeRelease(service: service)
@@ -87,12 +87,12 @@ extension ComposeConverter {
     guard let given = service["healthcheck"], let command = service.check.first, !service.isStep else {
       return check
     }
-    var words = Array(service.check.dropFirst())
+    var words = secrets.hiding(words: Array(service.tracedCheck.dropFirst()), owner: service.name + "_CHECK")
     // The client would replace `${NAME}` itself, and the shell would then interpret the characters of the password.
     for (name, text) in service.map("environment") where command.hasSuffix("sh") && text != text.shellQuoted {
       words = words.map { $0.replacing("${\(name)}", with: "${\(name)-}") }
     }
-    let arguments = secrets.hiding(words: words, owner: service.name + "_CHECK", from: given["test"]).map { word in
+    let arguments = words.map { word in
       secrets.resolving(word) { name, mark in
         if let holder = environment.first(where: { $0.text == mark }) { return "${\(holder.name)}" }
         environment.append(("CHECK_" + name, mark))

@@ -222,7 +222,8 @@ extension ComposeConverter {
       let source = path.map { "\(host.relative($0)) is missing, or is no small text file" } ?? "it has no value here"
       throw ComposeError("\(service.name) needs \(name), but \(source). Give it a file.", at: declared.place)
     }
-    for index in files.indices where kind == "secrets" || secrets.occurs(in: files[index].text) {
+    let isSecret = kind == "secrets" || holdsSecret(declared)
+    for index in files.indices where isSecret || secrets.occurs(in: files[index].text) {
       files[index].isSecret = true
     }
     if files.count == 1 { files[0].name = name }

@@ -156,7 +156,10 @@ extension ComposeConverter {
 
   /// The ingress's name for an entry point of the user's own Traefik.
   private func entryPoint(_ name: String, _ label: ComposeValue) -> String {
-    let options = replaced.flatMap { $0["command"]?.texts ?? [] }.flatMap { $0.lowercased().shellWords ?? [] }
+    let options = replaced.flatMap { $0["command"]?.texts ?? [] }.flatMap {
+      TracedText($0.lowercased()).shellWords ?? []
+    }
+    .map(\.text)
     let port = options.first { $0.hasPrefix("--entrypoints.\(name.lowercased()).address=") }?.fields(":").last
     if port == "443" || port == nil && name.isOne(of: "web-secure secure") { return "websecure" }
     if port == "80" { return "web" }

@@ -96,7 +96,7 @@ extension ComposeConverter {
     config.set("force_pull", if: service["pull_policy"]?.text == "always")
     for (key, name) in [("entrypoint", "entrypoint"), ("command", "args")] {
       guard let given = service[key] else { continue }
-      let words = secrets.hiding(words: try given.words(), owner: service.name, from: given)
+      let words = secrets.hiding(words: try given.tracedWords(), owner: service.name)
       if given.text != nil, words.contains(where: { $0.isOne(of: "&& || | ; >") }) {
         note("No shell reads this line, so its operators are plain arguments. Use sh -c.", at: given)
       }
@@ -113,11 +113,7 @@ extension ComposeConverter {
     let called = names(of: service).first { words.contains($0[...]) }
     let mode = service["network_mode"]
     config.set("hostname", try service["hostname"]?.string() ?? (mode?.text == "host" ? nil : called))
-    if let mode, mode.text?.isOne(of: "host none") == true {
-      config.set("network_mode", mode.text)
-    } else if let mode, mode.text?.isOne(of: "bridge default") != true {
-      note("network_mode is left out. Tasks share localhost in one group with network { mode = \"bridge\" }.", at: mode)
-    }
+    if let mode, mode.text?.isOne(of: "host none") == true { config.set("network_mode", mode.text) }
     if let hosts = service["extra_hosts"] {
       let entries = hosts.useMembers().flatMap { name, value in value.texts.map { "\(name):\($0)" } } + hosts.texts
       config.set("extra_hosts", list: entries.map { $0.replacing("=", with: ":") })
@@ -137,7 +133,7 @@ extension ComposeConverter {
     }
     config.set("ulimit", map: limits)
     let labels = service.labels.filter { !TraefikTags.isForTraefik($0.name) && $0.name != ComposeService.accessLabel }
-      .map { ($0.name, secrets.hiding(variable: $0.name, $0.value.text ?? "", from: $0.value)) }
+      .map { ($0.name, secrets.hiding(variable: $0.name, $0.value.traced)) }
     config.set("labels", map: labels, quote: quoteForDriver)
     config.block("healthchecks") { $0.set("disable", if: service.disablesCheck) }
     for (target, bytes) in service.tmpfs {

@@ -4,6 +4,7 @@ import JobFile
 /// Makes a job of a Compose project, with one group for each service.
 final class ComposeConverter {
   let project: ComposeProject
+  let fence: ComposeFence
   let host: ComposeHost
   let services: [ComposeService]
   /// The services that the ingress and the clients replace.
@@ -12,30 +13,24 @@ final class ComposeConverter {
   var routes: [ComposeConversion.Route] = []
   var secrets = ComposeSecrets()
   private var notes: ComposeNotes
+  private let surveys: [ComposeSurvey]
 
   /// The servers' limit for the items of one variable.
   private static let variableBytesMax = 64 << 10
 
-  /// What to do about the common keys that have no counterpart.
-  private static let remedies = [
-    "privileged": "It needs allow_privileged on the clients, and privileged = true in config.",
-    "pid": "It needs allowed_modes on the clients, and pid_mode in config.",
-    "ipc": "It needs allowed_modes on the clients, and ipc_mode in config.",
-    "runtime": "It needs allow_runtimes on the clients, and runtime in config.",
-    "devices": "Add a devices block to config, and a constraint for the node that has the device.",
-    "dns": "With dns_servers in config, the task would not find the other services.",
-    "logging": "nomad job logs shows the output, which the clients rotate.",
-    "platform": "Each node pulls the image for its own processor.",
-    "volumes_from": "Name the volumes in this service too.",
-    "deploy.placement": "Give the group a constraint block.",
-  ]
+  /// The folders that the client mounts into every container.
+  private static let reservedTargets = ["/alloc", "/alloc/logs", "/local", "/secrets"]
 
-  init(_ project: ComposeProject, notes: ComposeNotes, host: ComposeHost) throws {
+  init(_ project: ComposeProject, notes: ComposeNotes, fence: ComposeFence) throws {
     self.project = project
     self.notes = notes
-    self.host = host
+    self.fence = fence
+    host = fence.host
+    let surveys = try project.services.map { try ComposeSurvey($0.value, at: "services.*") }
     let all = try project.services.map { try ComposeService($0.name, $0.value, project: project.name) }
-    services = all.filter { !$0.isProxy && !$0.managesContainers }
+    let kept = zip(all, surveys).filter { !$0.0.isProxy && !$0.0.managesContainers }
+    self.surveys = try [ComposeSurvey(project.root, at: "")] + kept.map { $0.1 }
+    services = kept.map { $0.0 }
     replaced = all.filter { $0.isProxy || $0.managesContainers }
     guard !services.isEmpty else {
       throw project.root.expected(all.isEmpty ? "services" : "a service that works without Docker's socket")
@@ -49,11 +44,12 @@ final class ComposeConverter {
   func service(_ name: String) -> ComposeService? { services.first { $0.name == name } }
 
   func conversion(hosts: [String]) throws -> ComposeConversion {
-    secrets.ordinaryWords.formUnion([project.name] + services.flatMap { [$0.name, $0.repository] })
-    for (name, value) in project.variables.uses { secrets.learn(name, value) }
-    for (name, text) in services.flatMap({ $0.map("environment") }) { secrets.learn(name, text) }
+    for (text, place) in surveys.flatMap(\.notes) { notes.add(text, at: place) }
+    try learnSecrets()
+    try requireSecrecy(of: surveys)
     for service in services { try readDependencies(of: service) }
     for service in try startOrder() { try readMounts(of: service) }
+    for service in services { try requireFreeTargets(of: service) }
     for (name, entry) in try ComposeRouting(services: services).assign(hosts) {
       note("\(name) is not served, because a -host of this or an earlier deploy replaces every x-host.", at: entry)
     }
@@ -79,7 +75,8 @@ final class ComposeConverter {
         .init(
           name: name(of: $0), specification: try Self.formatted(specification(of: $0)),
           companion: companion(of: $0).map(name))
-      }, builds: builds, routes: routes.distinct, notes: notes.lines, files: project.files, outsideFiles: [])
+      }, builds: builds, routes: routes.distinct, notes: notes.lines, files: project.files,
+      outsideFiles: fence.outsideFiles.sorted())
   }
 
   private static func formatted(_ body: JobText) throws -> String {
@@ -102,24 +99,25 @@ final class ComposeConverter {
     if let networks = root["networks"], networks.members.count > 1 {
       note("The networks become one. Every service of this file can connect to every other.", at: networks)
     }
-    for (_, network) in root["networks"]?.useMembers() ?? [] {
-      if network.peek("external")?.isTrue == true {
-        note(
-          "Other jobs do not share this network. Give each service that they use the label nomadd.allow=JOB.",
-          at: network
-        )
-      }
-      for key in ["name", "external"] { network[key]?.dismiss() }
-      if network.peek("driver")?.text?.isOne(of: "bridge overlay") == true { network["driver"]?.dismiss() }
-    }
-    for key in ["version", "name", "include", "secrets", "configs"] { root[key]?.dismiss() }
+    for (_, network) in root["networks"]?.useMembers() ?? [] { network["external"]?.dismiss() }
+    for path in fence.unseen { note("\(path) is outside the archive, so it counts as missing.", at: root) }
+    for key in ["name", "include", "secrets", "configs"] { root[key]?.dismiss() }
     for (name, volume) in root["volumes"]?.useMembers() ?? [] where !volumes.contains(where: { $0.source == name }) {
       volume.dismiss()
     }
     let unused = root.unused.filter { !$0.name.hasPrefix("services.") } + services.flatMap(\.value.unused)
     for (key, value) in unused {
-      note("\(key) is left out. \(Self.remedies[key] ?? "")".trimmed(), at: value)
+      note(ComposeKey.omission(of: key, ComposeKey.byPath["services.*." + key]?.remark ?? ""), at: value)
     }
+  }
+
+  private func requireFreeTargets(of service: ComposeService) throws {
+    let bound = service.binds.flatMap { $0.fields(":").dropFirst().prefix(1) }
+    let targets = bound + service.mounts.map(\.target) + service.tmpfs.map(\.target)
+    guard let taken = targets.map(\.normalizedPath).first(where: Self.reservedTargets.contains) else { return }
+    throw ComposeError(
+      "\(service.name) cannot mount \(taken), because every task has a folder of its own there. Choose another path, "
+        + "or one below it.", at: (service["volumes"] ?? service.value).place)
   }
 
   // MARK: Order
@@ -158,68 +156,5 @@ final class ComposeConverter {
       order.append(rest.remove(at: next))
     }
     return order
-  }
-
-  // MARK: Images
-
-  /// The folder or URL from which a service is built; nil if it only has an image.
-  func context(of service: ComposeService) -> String? {
-    guard let build = service["build"] else { return nil }
-    let path = build["context"]?.text ?? "."
-    if path.contains("://") || path.hasPrefix("git@") { return path }
-    return host.absolute(path, from: (build["context"] ?? build).place.base)
-  }
-
-  /// Services that are built alike share one image, unless the file names theirs.
-  private func chooseBuilds() throws -> [ComposeConversion.Build] {
-    var builds: [ComposeConversion.Build] = []
-    for service in services {
-      guard let build = try build(of: service) else { continue }
-      let twin = builds.first { other in
-        other.environment == build.environment
-          && other.arguments == build.arguments.map { $0 == build.image ? other.image : $0 }
-      }
-      let isNamed = services.contains { $0["image"]?.text == service.image }
-      if let twin, !isNamed { service.image = twin.image } else { builds.append(build) }
-    }
-    return builds.distinct
-  }
-
-  private func build(of service: ComposeService) throws -> ComposeConversion.Build? {
-    guard let build = service["build"], let context = context(of: service) else { return nil }
-    for key in ["context", "dockerfile"] { try build[key]?.requireLocalChoice(of: "what is built") }
-    var words = ["build", "-t", service.image]
-    if let file = try build["dockerfile"]?.string() {
-      words += ["-f", context.hasPrefix("/") ? host.relative(host.absolute(file, from: context)) : file]
-    }
-    if let target = try build["target"]?.string() { words += ["--target", target] }
-    if let platform = try service["platform"]?.string() { words += ["--platform", platform] }
-    // A copy, because the job does not need the secrets of a build.
-    var secrets = secrets
-    var environment: [String: String] = [:]
-    for (name, value) in build["args"]?.useMembers() ?? [] {
-      guard let text = value.text ?? project.variables.values[name] else { continue }
-      let isSecret = secrets.hiding(variable: name, text, from: value) != text
-      if isSecret { environment[name] = text }
-      words += ["--build-arg", isSecret ? name : "\(name)=\(text)"]
-    }
-    words.append(context.hasPrefix("/") ? host.relative(context) : context)
-    return .init(image: service.image, arguments: words, environment: environment)
-  }
-
-  /// Only the image itself could tell for certain.
-  func lacksShell(_ service: ComposeService) -> Bool {
-    var image = service.image
-    if let context = context(of: service) {
-      let file = host.text(host.absolute(service["build"]?["dockerfile"]?.text ?? "Dockerfile", from: context)) ?? ""
-      let stages = file.split(whereSeparator: \.isNewline).map { $0.lowercased() }.filter { $0.hasPrefix("from ") }
-      let target = service["build"]?["target"]?.text?.lowercased()
-      image = stages.first { $0.fields(" ").last == target } ?? stages.last ?? ""
-    }
-    let bare = """
-      scratch distroless chiseled chainguard cgr dhi portainer loki tempo mimir otel nats etcd coredns whoami dozzle
-      watchtower cloudflared headscale surrealdb zitadel vikunja gatus beszel openobserve
-      """
-    return image.nameParts.contains { $0.isOne(of: bare) }
   }
 }

@@ -90,8 +90,6 @@ struct ComposeRelease {
   /// A minute more than Compose waits before it calls a new container unhealthy, and at most a day.
   private func deadlineSeconds() throws -> Int? {
     guard let check = service["healthcheck"], !service.isStep else { return nil }
-    // A new instance is checked often in any case.
-    check["start_interval"]?.dismiss()
     let interval = min(try check["interval"]?.seconds() ?? 30, 86400)
     let retries = try check["retries"]?.integer() ?? 3
     let start = try check["start_period"]?.seconds() ?? 0

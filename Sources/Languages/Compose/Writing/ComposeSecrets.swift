@@ -2,18 +2,28 @@ import Base
 
 /// Finds passwords, and keeps them as the items of the job's variable.
 ///
+/// What comes from a secret variable is hidden because of that, wherever it stands. Only a password that is written
+/// into a text has to be recognised by its surroundings.
+///
 /// Calling order: `learn` for every variable, `begin` for a service, `hiding` for each of its texts, and `resolving`
 /// once that text is quoted. In between, a secret is a *mark*: a private-use character, which all quoting leaves alone.
 struct ComposeSecrets {
   private(set) var items: [(name: String, value: String, source: String, readers: Set<String>)] = []
   private var service = ""
   /// The variables that went into the current text, and have not been found in it yet.
-  private var sources: [(name: String, value: String)] = []
+  private var sources: [TracedText.Source] = []
+  /// The parts of the current text that come from secret variables. Each has a provisional mark, since it may turn out
+  /// to be only a part of a longer secret.
+  private var parts: [(name: String, text: String)] = []
+  /// The variables that are secret by their use, whatever their names.
+  private var declared: Set<TracedText.Source> = []
   /// The values that are looked for in every text, the longest first.
   private var known: [(name: String, value: String)] = []
   /// A password such as `postgres` is also the name of other things, which must not change with it.
   var ordinaryWords: Set<String> = ["password", "secret", "postgres", "example"]
-  private static let firstMark: UInt32 = 0x10_0000
+  private static let firstMark: UInt32 = 0x10_0000, firstProvisionalMark: UInt32 = 0xF_0000
+  /// A value of this length is no part of another word by chance.
+  private static let unmistakableLength = 12
   /// How many characters before a value can announce it.
   private static let leadMax = 200
 
@@ -25,6 +35,22 @@ struct ComposeSecrets {
       ordinaryWords.insert(value)
     }
     known.sort { $0.value.count > $1.value.count }
+  }
+
+  /// Makes a variable a secret, whatever its name.
+  mutating func declare(_ source: TracedText.Source) {
+    declared.insert(source)
+    known.append((source.name, source.value))
+    known.sort { $0.value.count > $1.value.count }
+  }
+
+  /// Makes a variable that serves as a password a secret, unless its value is also the name of something.
+  mutating func suspect(_ source: TracedText.Source) {
+    if isDistinctive(source.value) { declared.insert(source) }
+  }
+
+  func isSecret(_ source: TracedText.Source) -> Bool {
+    declared.contains(source) || SecretNames.isSecret(source.name, source.value)
   }
 
   /// Names the service that reads what is stored from now on.
@@ -61,27 +87,55 @@ struct ComposeSecrets {
   }
 
   /// Hides the whole value if the name says that it is secret, and otherwise the secrets in it.
-  mutating func hiding(variable name: String, _ value: String, from origin: ComposeValue) -> String {
-    sources = origin.sources
-    return SecretNames.isSecret(name, value) ? hide(value, as: name) : hiding(value, owner: name)
+  mutating func hiding(variable name: String, _ value: TracedText) -> String {
+    (sources, parts) = (value.sources, [])
+    return SecretNames.isSecret(name, value.text) ? hide(value.text, as: name) : hiding(marking(value), owner: name)
   }
 
   /// Hides the secrets in the words of a command. One that comes from no variable is named after `owner`.
-  mutating func hiding(words: [String], owner: String, from origin: ComposeValue?) -> [String] {
-    sources = origin?.sources ?? []
-    return zip([""] + words, words).map { before, word in
-      guard isSecret(word, afterOption: before) else { return hiding(word, owner: owner) }
-      return hide(word, as: owner + "_PASSWORD")
+  mutating func hiding(words: [TracedText], owner: String) -> [String] {
+    (sources, parts) = (words.flatMap(\.sources), [])
+    return zip([""] + words.map(\.text), words).map { before, word in
+      let marked = marking(word)
+      guard isSecret(word.text, afterOption: before) else { return hiding(marked, owner: owner) }
+      return hide(marked, as: owner + "_PASSWORD")
     }
   }
 
-  /// Hides known values, and those in `//user:VALUE@`, `password=VALUE` and `--password VALUE`.
+  /// Puts a provisional mark in the place of all that comes from a secret variable.
+  private mutating func marking(_ value: TracedText) -> String {
+    var result = ""
+    var former: TracedText.Source?
+    for run in value.runs {
+      let source = run.sources.first(where: isSecret)
+      defer { former = source }
+      guard let source else {
+        result += run.text
+        continue
+      }
+      if source != former {
+        result += Unicode.Scalar(Self.firstProvisionalMark + UInt32(parts.count)).map(String.init) ?? ""
+        parts.append((source.name, ""))
+      }
+      parts[parts.count - 1].text += run.text
+    }
+    return result
+  }
+
+  private func part(_ mark: Unicode.Scalar) -> (name: String, text: String)? {
+    let index = Int(mark.value) - Int(Self.firstProvisionalMark)
+    return parts.indices.contains(index) ? parts[index] : nil
+  }
+
+  /// Hides the marked parts, known values, and those in `//user:VALUE@`, `password=VALUE` and `--password VALUE`.
   private mutating func hiding(_ text: String, owner: String) -> String {
     var result = ""
     var rest = text[...]
     while !rest.isEmpty {
       let mayBeginValue = result.last?.isAlphanumeric != true || result.hasSuffix("-p")
-      if mayBeginValue, let value = knownSecret(at: rest) ?? announcedSecret(at: rest, after: result) {
+      let marked = rest.prefix(1).unicodeScalars.contains { part($0) != nil } ? String(rest.prefix(1)) : nil
+      let announced = mayBeginValue ? announcedSecret(at: rest, after: result) : nil
+      if let value = knownSecret(at: rest, beginsWord: mayBeginValue) ?? announced ?? marked {
         result += hide(value, as: owner + "_PASSWORD")
         rest = rest.dropFirst(value.count)
       } else {
@@ -92,8 +146,11 @@ struct ComposeSecrets {
   }
 
   /// Stores a value, and returns its mark.
-  private mutating func hide(_ value: String, as name: String) -> String {
-    let source = sources.firstIndex { $0.value == value }.map { sources.remove(at: $0).name }
+  private mutating func hide(_ marked: String, as name: String) -> String {
+    let scalars = marked.unicodeScalars
+    let value = scalars.map { part($0)?.text ?? String($0) }.joined()
+    let own = scalars.count == 1 ? scalars.first.flatMap(part)?.name : nil
+    let source = own ?? sources.firstIndex { $0.value == value }.map { sources.remove(at: $0).name }
     return Unicode.Scalar(Self.firstMark + UInt32(store(value, as: source ?? name))).map(String.init) ?? ""
   }
 
@@ -101,10 +158,12 @@ struct ComposeSecrets {
 
   private func isDistinctive(_ value: String) -> Bool { value.count >= 6 && !ordinaryWords.contains(value) }
 
-  /// A value that was learnt, as a whole word.
-  private func knownSecret(at rest: Substring) -> String? {
+  /// A value that was learnt: a short one only as a whole word.
+  private func knownSecret(at rest: Substring, beginsWord: Bool) -> String? {
     known.first { _, value in
-      rest.hasPrefix(value) && isDistinctive(value) && rest.dropFirst(value.count).first?.isAlphanumeric != true
+      guard rest.hasPrefix(value), isDistinctive(value) else { return false }
+      return value.count >= Self.unmistakableLength
+        || beginsWord && rest.dropFirst(value.count).first?.isAlphanumeric != true
     }?.value
   }
 
@@ -114,6 +173,10 @@ struct ComposeSecrets {
     guard let first = rest.first, !"$`{\"' ".contains(first) else { return nil }
     let lead = before.suffix(Self.leadMax)
     return Self.passwordInURL(at: rest, after: lead) ?? secretArgument(at: rest, after: lead)
+  }
+
+  static func hasPasswordInURL(_ text: String) -> Bool {
+    text.indices.contains { passwordInURL(at: text[$0...], after: text[..<$0]) != nil }
   }
 
   /// The value in `scheme://user:VALUE@host`.

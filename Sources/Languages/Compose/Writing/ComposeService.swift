@@ -10,7 +10,8 @@ final class ComposeService {
   var image: String
   var count: Int
   /// The command of its health check; empty if it has none.
-  let check: [String]
+  let tracedCheck: [TracedText]
+  var check: [String] { tracedCheck.map(\.text) }
   /// Whether the image's own check is turned off.
   let disablesCheck: Bool
   let bindings: [ComposeBinding]
@@ -38,27 +39,9 @@ final class ComposeService {
   var binds: [String] = []
   var tmpfs: [(target: String, bytes: Int?)] = []
 
-  /// The keys of a service in the Compose Specification.
-  private static let keys = """
-    annotations attach blkio_config build cap_add cap_drop cgroup cgroup_parent command configs container_name
-    cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpus cpuset credential_spec
-    depends_on deploy develop device_cgroup_rules devices dns dns_opt dns_search domainname entrypoint env_file
-    environment expose extends external_links extra_hosts gpus group_add healthcheck hostname image init ipc isolation
-    label_file labels links logging mac_address mem_limit mem_reservation mem_swappiness memswap_limit models
-    network_mode networks oom_kill_disable oom_score_adj pid pids_limit platform ports post_start pre_start pre_stop
-    privileged profiles provider pull_policy pull_refresh_after read_only restart runtime scale secrets security_opt
-    shm_size stdin_open stop_grace_period stop_signal storage_opt sysctls tmpfs tty ulimits use_api_socket user
-    userns_mode uts volumes volumes_from working_dir
-    """.split(whereSeparator: \.isWhitespace).map(String.init)
-
   init(_ name: String, _ value: ComposeValue, project: String) throws {
     guard name.allSatisfy({ $0.isOfName || "-.".contains($0) }), !name.slug.isEmpty else {
       throw value.expected("a name of letters, digits, dots, dashes and underscores")
-    }
-    // With a mistyped `volumes` or `environment`, the running service would be replaced by one without them.
-    for (key, member) in value.members where !key.hasPrefix("x-") && !Self.keys.contains(key) {
-      let remedy = Spelling.nearest(to: key, among: Self.keys).map { "Did you mean \($0)?" } ?? "Remove it."
-      throw ComposeError("A service has no key \(key). \(remedy)", at: member.place)
     }
     guard value["image"] != nil || value["build"] != nil else { throw value.expected("image or build in \(name)") }
     self.name = name
@@ -69,12 +52,12 @@ final class ComposeService {
       try (value[key]?.elements ?? []).map { try ComposeBinding($0, isPublished: key == "ports") }
     }
     let test = value["healthcheck"]?["test"]
-    let words = try test?.text.map { ["CMD-SHELL", $0] } ?? test?.words() ?? []
-    disablesCheck = value["healthcheck"]?["disable"]?.isTrue == true || words.first == "NONE"
-    switch disablesCheck ? nil : words.first {
-    case nil: check = []
-    case "CMD": check = Array(words.dropFirst())
-    case "CMD-SHELL": check = ["/bin/sh", "-c"] + words.dropFirst()
+    let words = try test.map { $0.text == nil ? try $0.tracedWords() : [TracedText("CMD-SHELL"), $0.traced] } ?? []
+    disablesCheck = value["healthcheck"]?["disable"]?.isTrue == true || words.first?.text == "NONE"
+    switch disablesCheck ? nil : words.first?.text {
+    case nil: tracedCheck = []
+    case "CMD": tracedCheck = Array(words.dropFirst())
+    case "CMD-SHELL": tracedCheck = [TracedText("/bin/sh"), TracedText("-c")] + words.dropFirst()
     default: throw (test ?? value).expected("CMD, CMD-SHELL or NONE first")
     }
   }

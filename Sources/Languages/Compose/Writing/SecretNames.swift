@@ -4,10 +4,13 @@ enum SecretNames {
   private static let words = "pw pwd keys salt credentials masterauth"
   /// Words that also do so at the end of a longer one, as in `PGPASSWORD`.
   private static let endings = ["password", "passwd", "pass", "passphrase", "secret", "token", "key"]
+  /// Words that only happen to end like one of those.
+  private static let lookalikes = "valkey monkey donkey turkey hockey compass bypass"
   /// Last words that name something about a secret, and not the secret, as in `PASSWORD_FILE`.
   private static let properties = """
     file path dir url uri endpoint id name user username host port length size type method mode plugin algorithm
     encryption prefix header enabled required ttl timeout lifetime expiry expiration minutes seconds days stdin
+    version tag image domain hostname folder directory volume memory cpus replicas
     """
 
   static func isSecret(_ name: String, _ value: String) -> Bool {
@@ -31,6 +34,21 @@ enum SecretNames {
     name.nameParts.last?.isOne(of: "user username db database name dbname host") == true
   }
 
+  /// Whether a build argument may be put into the engine's environment, where `PATH`, `LD_PRELOAD`, `DOCKER_HOST` and
+  /// countless others would steer it. So the name has to say that it is a mere credential, and not one of the engine or
+  /// of a program that the engine starts.
+  static func steersNoProgram(_ name: String) -> Bool {
+    let owners = """
+      docker buildx buildkit buildah podman container containers registry compose notary otel actions ld git ssh ssl
+      aws azure google cloudsdk nomad nomadd
+      """
+    let credentials = "token password passwd pass passphrase pw secret key apikey dsn"
+    guard JobText.isIdentifier(name), let first = name.nameParts.first, let last = name.nameParts.last else {
+      return false
+    }
+    return last.isOne(of: credentials) && !first.isOne(of: owners)
+  }
+
   private static func isSecret(_ name: String) -> Bool {
     let parts = name.nameParts
     guard let last = parts.last else { return false }
@@ -38,6 +56,7 @@ enum SecretNames {
     let isWebhook = parts.contains("webhook") && last.isOne(of: "webhook url")
     if isWebhook || last.isOne(of: "auth dsn") { return true }
     if last.isOne(of: properties) { return false }
-    return parts.contains { $0.isOne(of: words) || endings.contains(where: $0.hasSuffix) }
+    return parts.filter { !$0.isOne(of: lookalikes) }
+      .contains { $0.isOne(of: words) || endings.contains(where: $0.hasSuffix) }
   }
 }

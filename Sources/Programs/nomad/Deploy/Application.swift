@@ -45,7 +45,9 @@ struct Application {
     func isYAML(_ path: String) -> Bool { path.hasSuffix(".yaml") || path.hasSuffix(".yml") }
     let call = checkout.invocation
     let jobFiles = checkout.names.filter { $0.hasSuffix(".nomad.hcl") || $0.hasSuffix(".nomad") }
-    let usual = ComposeOutline.usualFiles.first(where: checkout.names.contains)
+    let isChosen = try checkout.paths.isEmpty && ComposeOutline.hasChosenFiles(on: ComposeCommand.host(for: call))
+    // With COMPOSE_FILE the folder stands for those files, and not for the compose.yaml of an earlier release.
+    let usual = isChosen ? "." : ComposeOutline.usualFiles.first(where: checkout.names.contains)
     var paths = checkout.paths.isEmpty && usual == nil ? jobFiles : checkout.paths
     if paths.isEmpty, usual == nil {
       throw ClientError(text: "this folder has neither a compose.yaml nor a *.nomad.hcl; name the file to deploy")
@@ -80,6 +82,7 @@ struct Application {
   private func rememberedPaths(usual: String?, _ call: Invocation) throws -> [String] {
     let paths = inputs.paths
     guard !paths.isEmpty, paths.allSatisfy(call.system.exists) else { return [] }
+    if usual == ".", paths.allSatisfy({ $0.hasSuffix(".yaml") || $0.hasSuffix(".yml") }) { return [] }
     if paths.count == 1, paths[0] == usual || paths[0] == name + ".nomad.hcl" { return paths }
     let former = paths.joined(separator: ", ").withoutControls()
     throw ClientError(text: "the last release was made from \(former); name the files that you want to deploy")
@@ -121,7 +124,9 @@ struct Application {
     variable = try GuardedVariable(reading: variable.path, client)
     let conversion = try convert(paths.isEmpty ? ["."] : paths, call)
     notes = conversion.notes
-    builds = conversion.builds.map { ImageBuild(image: $0.image, arguments: $0.arguments, environment: $0.environment) }
+    builds = conversion.builds.map {
+      ImageBuild(image: $0.image, arguments: $0.arguments, environment: $0.environment, mayPull: !$0.startsFromOwnImage)
+    }
 
     secrets = ApplicationSecrets(items: variable.items, origins: record.secretOrigins)
     let running = current?.json.text() ?? ""

@@ -1,5 +1,4 @@
 import Base
-import Glibc
 import HTTP
 import Workload
 
@@ -8,8 +7,10 @@ struct ImageBuild {
   let image: String
   /// The words after `docker`, from `build` on.
   let arguments: [String]
-  /// The secret build arguments, which would be visible to all users in `arguments`.
+  /// What the engine gets in its environment, since `arguments` are visible to all users.
   var environment: [String: String] = [:]
+  /// False if it starts from an image of the same application, which `--pull` would look for in a registry.
+  var mayPull = true
 
   /// Builds the image, and pushes it unless the cluster has that build. Returns its digest.
   func run(as name: String, known: [ImageView], _ client: APIClient, _ call: Invocation) throws -> String {
@@ -19,17 +20,19 @@ struct ImageBuild {
           + "git archive HEAD | ssh HOST nomad deploy -")
     }
     call.console.print("==> Building \(image)")
-    for (key, value) in environment { unsafe setenv(key, value, 1) }
     // A deploy from another checkout may move the image's tag meanwhile. And what a build prints depends on the engine
     // and its image store, and need not name an image. So the build also gets a tag that nobody else uses.
     let tag = "nomadd-build:" + randomBytes(8).hexadecimal
-    let words = [engine.program, "build", "-t", tag] + (call.flags.bool(.pull) ? ["--pull"] : [])
+    let words = [engine.program, "build", "-t", tag] + (call.flags.bool(.pull) && mayPull ? ["--pull"] : [])
     // A quiet build prints all of its output if it fails.
     let start = call.flags.bool(.verbose) ? ["sh", "-c", "exec \"$@\" >&2", "sh"] + words : words + ["--quiet"]
-    let isBuilt = try call.capture(start + arguments.dropFirst()).code == 0
+    let isBuilt = try call.capture(start + arguments.dropFirst(), adding: environment).code == 0
     defer { if isBuilt { engine.remove(tag: tag) } }
     try ChildProgram.requireNoInterruption()
-    guard isBuilt else { throw ClientError(text: "the build of \(image) has failed, so nothing was released") }
+    guard isBuilt else {
+      let hint = environment["DOCKER_BUILDKIT"] == nil ? "" : "; secrets and additional contexts need Docker's buildx"
+      throw ClientError(text: "the build of \(image) has failed, so nothing was released" + hint)
+    }
     let latest = known.first { $0.name == name && $0.isCurrent && $0.copies != 0 }?.blobs.first?.digest
     // Where the ID is the digest, as in Docker's classic store, an unchanged image need not be saved.
     if let latest, try engine.id(of: tag) == latest { return latest }

@@ -21,6 +21,7 @@ struct Checkout {
     do {
       if call.arguments.first == "-" { try unpack() }
       try locate(call.arguments.drop { $0 == "-" })
+      try requireOwnFiles()
     } catch {
       close()
       throw error
@@ -36,6 +37,7 @@ struct Checkout {
   var invocation: Invocation {
     var moved = call
     moved.system.currentDirectory = directory
+    moved.system.archive = temporary.map { $0 + "/files" }
     return moved
   }
 
@@ -54,6 +56,18 @@ struct Checkout {
     let isFolder = fileExists(first + "/.")
     directory = isFolder ? first : (first + "/..").normalizedPath
     paths = all.dropFirst(isFolder ? 1 : 0).map { String($0.trimmingPrefix(directory + "/")) }
+  }
+
+  /// Refuses an archive in which a file that is found by its name is a link to this machine's. What those files name
+  /// is checked when it is read.
+  private func requireOwnFiles() throws {
+    let system = invocation.system
+    guard let archive = system.archive else { return }
+    let found = names.filter { $0 == "Dockerfile" || $0.hasSuffix(".hcl") || $0.hasSuffix(".nomad") }
+    for path in ["."] + paths + found where !LocalSystem.leads(system.absolute(path), into: archive) {
+      throw ClientError(
+        text: "\(path.withoutControls()) leads out of the archive, which may read only itself; put the file into it")
+    }
   }
 
   private mutating func unpack() throws {

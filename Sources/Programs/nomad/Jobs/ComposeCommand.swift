@@ -41,6 +41,8 @@ enum ComposeCommand {
     var host = ComposeHost(
       directory: call.system.currentDirectory, environment: call.system.environment(), entry: entry,
       read: { try? readFile($0) })
+    host.resolve = LocalSystem.resolve
+    host.archive = call.system.archive
     host.refusalOfTag = { IngressProblem(ofTag: $0)?.description }
     // The first request to the cluster reports an invitation that cannot be read.
     host.namespace = call.environment("NOMAD_NAMESPACE") ?? (try? call.invitation())?.namespace ?? ""

@@ -37,4 +37,21 @@ extension Invocation {
       throw ClientError(text: error.text)
     }
   }
+
+  /// Like `capture`, with more variables for that one program. Their names must be identifiers. They travel in a file
+  /// without a name, so no list of processes shows them, and nothing is left if the command is killed.
+  func capture(_ words: [String], adding variables: [String: String]) throws -> CapturedRun {
+    guard !variables.isEmpty else { return try capture(words) }
+    var template = Array("\(temporaryFolder)/nomad-variables-XXXXXX".utf8CString)
+    let descriptor = unsafe mkstemp(&template)
+    guard descriptor >= 0 else { throw ClientError(text: "\(temporaryFolder): \(systemMessage(errno)); set TMPDIR") }
+    defer { close(descriptor) }
+    unsafe unlink(template)
+    let lines = variables.map { "export \($0.key)=\($0.value.shellQuoted)\n" }.sorted()
+    let bytes = Array(lines.joined().utf8)
+    guard unsafe write(descriptor, bytes, bytes.count) == bytes.count else {
+      throw ClientError(text: "\(temporaryFolder): \(systemMessage(errno)); set TMPDIR")
+    }
+    return try capture(["sh", "-c", ". /proc/self/fd/\(descriptor) && exec \"$@\"", "sh"] + words)
+  }
 }

@@ -1,4 +1,5 @@
 import Base
+import Glibc
 import JobFile
 
 /// A command's access to the local system, apart from the network. Tests substitute their own.
@@ -21,6 +22,8 @@ struct LocalSystem {
   /// Like `start`, for a program that must outlive neither its deadline nor the CLI.
   var startWatched: ([String]) throws(SystemError) -> any StoppableProgram
   let ssh = SSHLogin()
+  /// The folder into which somebody else's archive was unpacked. What its files ask for has to be inside it.
+  var archive: String?
 
   static var real: LocalSystem {
     LocalSystem(
@@ -46,15 +49,31 @@ struct LocalSystem {
 
   /// The file system for HCL functions that read files.
   var files: JobFileSystem {
-    let directory = currentDirectory
+    let (directory, archive) = (currentDirectory, archive)
     @Sendable func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : directory + "/" + path }
+    @Sendable func isVisible(_ path: String) -> Bool { archive.map { Self.leads(absolute(path), into: $0) } ?? true }
     return JobFileSystem(
       currentDirectory: directory, homeDirectory: environment()["HOME"] ?? "/",
       read: { path in
+        guard isVisible(path) else { return .failure(.unreadable) }
         guard fileExists(absolute(path)) else { return .failure(.missing) }
         guard let bytes = try? readFile(absolute(path)) else { return .failure(.unreadable) }
         return .success(bytes)
       },
-      list: { listFiles(below: absolute($0)) })
+      list: { isVisible($0) ? listFiles(below: absolute($0)) : [] })
+  }
+
+  /// Where an absolute path leads when its links are followed, as far as it exists.
+  static func resolve(_ path: String) -> String {
+    if let real = unsafe realpath(path, nil) {
+      defer { unsafe free(real) }
+      return unsafe String(cString: real)
+    }
+    guard let slash = path.lastIndex(of: "/"), slash > path.startIndex else { return path }
+    return (resolve(String(path[..<slash])) + path[slash...]).normalizedPath
+  }
+
+  static func leads(_ path: String, into folder: String) -> Bool {
+    (resolve(path) + "/").hasPrefix(resolve(folder) + "/")
   }
 }

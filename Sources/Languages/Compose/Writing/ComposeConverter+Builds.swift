@@ -1,0 +1,240 @@
+import Base
+
+/// The images that are built from the checkout.
+extension ComposeConverter {
+  private static let servicePrefix = "service:"
+
+  /// The folder or URL from which a service is built; nil if it only has an image.
+  func context(of service: ComposeService) -> String? {
+    guard let build = service["build"] else { return nil }
+    let path = build["context"]?.text ?? "."
+    return Self.isRemote(path) ? path : host.absolute(path, from: (build["context"] ?? build).place.base)
+  }
+
+  /// The engine takes anything else for a path, whatever it looks like.
+  private static func isRemote(_ context: String) -> Bool {
+    ["http://", "https://", "git://", "ssh://", "git@"].contains(where: context.hasPrefix)
+  }
+
+  /// The builds in their order. Services that are built alike share one image, unless the file or a build names theirs.
+  func chooseBuilds() throws -> [ComposeConversion.Build] {
+    var bases: [String: [ComposeService]] = [:]
+    for service in services { bases[service.name] = try self.bases(of: service) }
+    var builds: [ComposeConversion.Build] = []
+    for service in try buildOrder(bases) {
+      let isBase = bases.values.joined().contains { $0 === service }
+      guard let build = try build(of: service, isBase: isBase, hasBase: bases[service.name]?.isEmpty == false) else {
+        continue
+      }
+      let twin = builds.first { other in
+        other.environment == build.environment
+          && other.arguments == build.arguments.map { $0 == build.image ? other.image : $0 }
+      }
+      let isNamed = isBase || services.contains { $0["image"]?.text == service.image }
+      if let twin, !isNamed { service.image = twin.image } else { builds.append(build) }
+    }
+    return builds.distinct
+  }
+
+  // MARK: Order
+
+  /// Each service comes after its bases, and where that allows it, after those that it depends on.
+  private func buildOrder(_ bases: [String: [ComposeService]]) throws -> [ComposeService] {
+    var order: [ComposeService] = []
+    var rest = services
+    while let first = rest.first {
+      let names = Set(rest.map(\.name))
+      let ready = rest.filter { names.isDisjoint(with: bases[$0.name, default: []].map(\.name)) }
+      let free = ready.first { names.isDisjoint(with: $0["depends_on"]?.members.map(\.name) ?? []) }
+      guard let next = free ?? ready.first else {
+        throw ComposeError("The images that \(first.name) is built from form a cycle.", at: first.value.place)
+      }
+      order.append(next)
+      rest.removeAll { $0 === next }
+    }
+    return order
+  }
+
+  /// The other services whose built images go into this one's.
+  private func bases(of service: ComposeService) throws -> [ComposeService] {
+    let contexts = (service["build"]?["additional_contexts"]?.members ?? []).compactMap(\.value.text)
+    let images = imagesInDockerfile(of: service) + contexts.map { String($0.trimmingPrefix("docker-image://")) }
+    let wanted = Set(images.map(Self.fullName))
+    return services.filter { other in
+      guard other !== service, other["build"] != nil else { return false }
+      let name = Self.fullName(nameInCompose(of: other))
+      // Services that build the same image do not start from each other.
+      guard name != Self.fullName(nameInCompose(of: service)) else { return false }
+      return contexts.contains(Self.servicePrefix + other.name) || wanted.contains(name)
+        || wanted.contains(Self.fullName(other.image))
+    }
+  }
+
+  /// The name under which a Dockerfile expects a service's image.
+  private func nameInCompose(of service: ComposeService) -> String {
+    service["image"]?.text ?? "\(project.name)-\(service.name)".lowercased()
+  }
+
+  private static func fullName(_ image: String) -> String {
+    let name = String(image.trimmingPrefix("docker.io/").trimmingPrefix("library/").trimmingPrefix("localhost/"))
+    return name.lastComponent.contains(":") ? name : name + ":latest"
+  }
+
+  private func dockerfile(of service: ComposeService) -> String {
+    guard let context = context(of: service), !Self.isRemote(context) else { return "" }
+    return host.text(host.absolute(service["build"]?["dockerfile"]?.text ?? "Dockerfile", from: context)) ?? ""
+  }
+
+  /// What `FROM`, `COPY --from` and `RUN --mount` name, with the build's arguments filled in.
+  private func imagesInDockerfile(of service: ComposeService) -> [String] {
+    let given = Dictionary(arguments(of: service).map { ($0.name, $0.text.text) }) { _, last in last }
+    var variables = ComposeVariables([:])
+    var images: [String] = []
+    let lines = dockerfile(of: service).split(whereSeparator: \.isNewline).map { String($0).trimmed() }
+    let text = lines.filter { !$0.hasPrefix("#") }.joined(separator: "\n").replacing("\\\n", with: " ")
+    for line in text.fields("\n") {
+      let words = line.split(whereSeparator: \.isWhitespace).map { $0.filter { !"\"'".contains($0) } }
+      let (options, others) = (words.filter { $0.hasPrefix("--") }, words.dropFirst().filter { !$0.hasPrefix("--") })
+      switch words.first?.uppercased() {
+      case "ARG":
+        for (name, preset) in others.map({ $0.cut(at: "=") }) {
+          if let value = given[name] ?? preset.map({ variables.filling($0) }) { variables.define(name, as: value) }
+        }
+      case "FROM": images += others.prefix(1).map { variables.filling($0) }
+      default:
+        let sources = options.flatMap { $0.trimmingPrefix("--").trimmingPrefix("mount=").split(separator: ",") }
+        images += sources.filter { $0.hasPrefix("from=") }.map { variables.filling(String($0.dropFirst(5))) }
+      }
+    }
+    return images
+  }
+
+  // MARK: The engine's command
+
+  private func arguments(of service: ComposeService) -> [(name: String, text: TracedText, value: ComposeValue)] {
+    (service["build"]?["args"]?.useMembers() ?? []).compactMap { name, value in
+      (value.text == nil ? project.variables.traced(name) : value.traced).map { (name, $0, value) }
+    }
+  }
+
+  private func build(of service: ComposeService, isBase: Bool, hasBase: Bool) throws -> ComposeConversion.Build? {
+    guard let build = service["build"], let context = context(of: service) else { return nil }
+    for key in ["context", "dockerfile"] { try build[key]?.requireLocalChoice(of: "what is built") }
+    var words = ["build", "-t", service.image]
+    if isBase, service["image"] == nil { words += ["-t", nameInCompose(of: service)] }
+    if let file = build["dockerfile"] {
+      let name = try file.string()
+      words += ["-f", Self.isRemote(context) ? name : try local(host.absolute(name, from: context), at: file)]
+    } else if !Self.isRemote(context) {
+      for name in ["Dockerfile", "dockerfile", "Containerfile"] {
+        try fence.admit(context + "/" + name, at: build.place)
+      }
+    }
+    if let target = try build["target"]?.string() { words += ["--target", target] }
+    if let platform = try service["platform"]?.string() { words += ["--platform", platform] }
+    // A copy, because the job does not need the secrets of a build.
+    var secrets = secrets
+    var environment: [String: String] = [:]
+    for (name, traced, value) in arguments(of: service) {
+      let isSecret = secrets.hiding(variable: name, traced) != traced.text
+      if isSecret, SecretNames.steersNoProgram(name) {
+        environment[name] = traced.text
+        words += ["--build-arg", name]
+        continue
+      }
+      if isSecret { noteArgument(name, at: value) }
+      words += ["--build-arg", "\(name)=\(traced.text)"]
+    }
+    for entry in build["secrets"]?.elements ?? [] {
+      words += ["--secret", try secretOption(entry, of: service, environment: &environment)]
+    }
+    for (name, value) in build["additional_contexts"]?.useMembers() ?? [] {
+      words += ["--build-context", "\(name)=\(try additionalContext(value))"]
+    }
+    // The classic builder knows neither.
+    if words.contains("--secret") || words.contains("--build-context") { environment["DOCKER_BUILDKIT"] = "1" }
+    words.append(
+      Self.isRemote(context) ? remote(context, at: build["context"] ?? build) : try local(context, at: build))
+    return .init(image: service.image, arguments: words, environment: environment, startsFromOwnImage: hasBase)
+  }
+
+  /// A path that the engine will read, in a form that it cannot take for an option or an address.
+  private func local(_ path: String, at value: ComposeValue) throws -> String {
+    try fence.admit(path, at: value.place)
+    let shown = host.relative(path)
+    return shown.hasPrefix("-") || shown.contains(where: ":@".contains) ? path : shown
+  }
+
+  private func remote(_ address: String, at value: ComposeValue) -> String {
+    if let secret = value.traced.sources.first(where: secrets.isSecret) { noteArgument(secret.name, at: value) }
+    return address
+  }
+
+  private func noteArgument(_ name: String, at value: ComposeValue) {
+    note("During the build, this machine's list of processes shows \(name). build.secrets would hide it.", at: value)
+  }
+
+  private func additionalContext(_ value: ComposeValue) throws -> String {
+    try value.requireLocalChoice(of: "what is built")
+    let text = try value.string()
+    if Self.isRemote(text) || text.hasPrefix("docker-image://") { return remote(text, at: value) }
+    if text.hasPrefix(Self.servicePrefix) {
+      guard let other = service(String(text.trimmingPrefix(Self.servicePrefix))), other["build"] != nil else {
+        throw value.expected("a service that has a build, and is in the active profiles")
+      }
+      return "docker-image://" + other.image
+    }
+    guard !text.contains("://") else { throw value.expected("a folder, a URL, service:NAME or docker-image://NAME") }
+    return try local(host.absolute(text, from: value.place.base), at: value)
+  }
+
+  /// The value of `--secret`. A text gets there through a variable whose name is ours.
+  private func secretOption(_ entry: ComposeValue, of service: ComposeService, environment: inout [String: String])
+    throws -> String
+  {
+    let name = try (entry["source"] ?? entry).string()
+    try (entry["source"] ?? entry).requireLocalChoice(of: "one of the secrets")
+    guard let declared = project.root["secrets"]?.peek(name) else {
+      throw ComposeError("Declare \(name) under the file's secrets.", at: entry.place)
+    }
+    // The option is a line of CSV.
+    func field(_ text: String) -> String {
+      text.contains { $0.isNewline || ",\"".contains($0) } ? "\"\(text.replacing("\"", with: "\"\""))\"" : text
+    }
+    let id = field("id=" + (entry["target"]?.text ?? name))
+    try declared["environment"]?.requireLocalChoice(of: "a variable")
+    var text = declared["environment"]?.text.flatMap { project.variables.values[$0] }
+    var lack = "\(declared["environment"]?.text ?? "its value") is not set"
+    if let file = declared["file"] {
+      let path = host.absolute(try file.string(), from: file.place.base)
+      if case .file = host.entry(path) {
+        try file.requireLocalChoice(of: "a file")
+        return id + "," + field("src=" + (try local(path, at: file)))
+      }
+      text = host.substitute(for: path)
+      lack = "\(host.relative(path)) is missing"
+    }
+    guard let text else {
+      throw ComposeError("The build of \(service.name) needs \(name), but \(lack). Provide it.", at: declared.place)
+    }
+    let variable = "NOMADD_BUILD_SECRET_\(environment.count)"
+    environment[variable] = text
+    return "\(id),env=\(variable)"
+  }
+
+  /// Only the image itself could tell for certain.
+  func lacksShell(_ service: ComposeService) -> Bool {
+    var image = service.image
+    if service["build"] != nil {
+      let lines = dockerfile(of: service).split(whereSeparator: \.isNewline)
+      let stages = lines.map { $0.lowercased() }.filter { $0.hasPrefix("from ") }
+      let target = service["build"]?["target"]?.text?.lowercased()
+      image = stages.first { $0.fields(" ").last == target } ?? stages.last ?? ""
+    }
+    let bare = """
+      scratch distroless chiseled chainguard cgr dhi portainer loki tempo mimir otel nats etcd coredns whoami dozzle
+      watchtower cloudflared headscale surrealdb zitadel vikunja gatus beszel openobserve
+      """
+    return image.nameParts.contains { $0.isOne(of: bare) }
+  }
+}
