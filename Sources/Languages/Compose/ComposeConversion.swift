@@ -26,6 +26,10 @@ public struct ComposeHost {
   public var running: ComposeRunning?
   /// The item of the job's variable in which the job finds a secret, given the secret's name and value.
   public var secretItem: (_ name: String, _ value: String) -> String = { name, _ in name }
+  /// Where a path leads when all its links are followed, as far as it exists.
+  public var resolve: (String) -> String = { $0 }
+  /// The folder into which an archive was unpacked, if the files came as one. Nothing outside it is read.
+  public var archive: String?
   /// The namespace that the user works in, if one is set. A token limited to it mounts only `NAMESPACE--*`.
   public var namespace = ""
   /// Why the ingress would refuse a Traefik tag; nil if it would not.
@@ -71,7 +75,7 @@ public struct ComposeError: Error, Equatable, CustomStringConvertible {
 
   init(_ text: String, at place: ComposePlace?) { description = place.map { "\($0): \(text)" } ?? text }
 
-  init(remembered variable: String, chooses what: String, at place: ComposePlace) {
+  init(remembered variable: String, chooses what: String, at place: ComposePlace?) {
     self.init(
       "\(variable) is only remembered from the last release, so it may not choose \(what). Set it in your shell.",
       at: place)
@@ -104,8 +108,11 @@ public struct ComposeConversion {
     public let image: String
     /// The words after `docker`, from `build` on, for the host's `directory`.
     public let arguments: [String]
-    /// The secret build arguments, which `arguments` only names. The engine needs them in its environment.
+    /// What the engine needs in its environment: above all the secrets, which `arguments` only names. Each name is an
+    /// identifier, and a file chooses none that could steer a program.
     public let environment: [String: String]
+    /// Whether it needs the image of an earlier build, which no registry has.
+    public let startsFromOwnImage: Bool
   }
 
   /// A host name that the ingress sends to a service.
@@ -125,10 +132,16 @@ public struct ComposeConversion {
   public let mounts: [ComposeMount]
   /// The values of `-host` that apply: those given, or else the running version's.
   public let hosts: [String]
+  /// In the order in which they have to be built.
   public let builds: [Build]
   public let routes: [Route]
   /// What was left out or works differently, each as `compose.yaml:12, 30: sentence`.
   public let notes: [String]
+  /// The Compose files and the files of variables that were read, in the order of reading, from the host's
+  /// `directory` where possible.
+  public let files: [String]
+  /// The files and folders outside the host's `directory` that go into the job or a build, with links resolved.
+  public let outsideFiles: [String]
 
   /// The template of a file whose content is an item of the variable at `path`.
   public static func template(reading item: String, at path: String) -> String {
@@ -141,9 +154,11 @@ public struct ComposeConversion {
   public static func convert(_ paths: [String], name: String? = nil, hosts: [String] = [], on host: ComposeHost) throws
     -> Self
   {
-    var loader = ComposeLoader(host: host)
-    let project = try loader.project(paths, named: name)
-    return try ComposeConverter(project, notes: loader.notes, host: host).conversion(hosts: hosts)
+    try ComposeFence.around(host) { fence in
+      var loader = ComposeLoader(fence)
+      let project = try loader.project(paths, named: name)
+      return try ComposeConverter(project, notes: loader.notes, fence: fence).conversion(hosts: hosts)
+    }
   }
 }
 

@@ -118,7 +118,8 @@ struct ModelCluster {
   mutating func add(_ version: Version) {
     var job = version.job.json.object ?? JSONObject()
     (job["JobModifyIndex"], job["Stable"]) = (.integer(Int64(versions.count + 1)), true)
-    versions.insert(Version(job: JobView(json: .object(job)), variables: version.variables, design: version.design), at: 0)
+    versions.insert(
+      Version(job: JobView(json: .object(job)), variables: version.variables, design: version.design), at: 0)
   }
 
   /// The value that the front service gets.
@@ -130,7 +131,9 @@ struct ModelCluster {
 
 /// An application's life so far. It judges each deploy by the design and the jobs, and never by the plan's losses.
 struct DeployHistory {
-  enum Fault: Hashable { case ownerChanged, leftBehind, nameGone, fileGone, secretReplaced, order, notSettled, question }
+  enum Fault: Hashable {
+    case ownerChanged, leftBehind, nameGone, fileGone, secretReplaced, order, notSettled, question
+  }
 
   var cluster = ModelCluster()
   var design = ApplicationDesign(services: [.init(number: 0, name: "web")])
@@ -176,7 +179,8 @@ struct DeployHistory {
     let plan = try cluster.plan(design, from: checkout, hosts: hosts)
     var shuffled = design
     shuffled.services.reverse()
-    if design.services.count > count, try cluster.plan(shuffled, from: checkout, hosts: hosts).job.json != plan.job.json {
+    if design.services.count > count, try cluster.plan(shuffled, from: checkout, hosts: hosts).job.json != plan.job.json
+    {
       faults.insert(.order)
     }
     hasAsked = !plan.losses.isEmpty
@@ -237,7 +241,9 @@ struct DeployHistory {
     if old["./data"] != nil, old["./data/uploads"] == nil, new["./data/uploads"] != nil { return true }
     if old.contains(where: { source, owners in
       !design.services.contains { owners.contains($0.number) && $0.mounts.contains { $0.source == source } }
-    }) { return true }
+    }) {
+      return true
+    }
     let hasInner = running.job.hostVolumes.contains { $0.hasSuffix("uploads") }
     return running.design.services.contains { former in
       guard let service = design.services.first(where: { $0.number == former.number }) else {
@@ -275,7 +281,9 @@ struct DeployHistory {
       if !images.contains(where: owners.contains) { faults.insert(images.isEmpty ? .leftBehind : .ownerChanged) }
     }
     let rules = new.routeTags.joined().joined()
-    if ["`shop.test`", "`other.test`"].contains(where: { old.routeTags.joined().joined().contains($0) && !rules.contains($0) }) {
+    if ["`shop.test`", "`other.test`"].contains(where: {
+      old.routeTags.joined().joined().contains($0) && !rules.contains($0)
+    }) {
       faults.insert(.nameGone)
     }
     for task in old.taskGroups.map({ $0.tasks[0] }) where !task.templateTexts.isEmpty {

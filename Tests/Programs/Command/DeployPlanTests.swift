@@ -39,7 +39,9 @@ import Testing
   }
 
   @Test func `a clone keeps an ignored file, and asks about one that a folder lacks`() throws {
-    let mounts = [Mount(source: "./a.yml", target: "/a.yml"), Mount(source: "./conf", target: "/conf", isReadOnly: true)]
+    let mounts = [
+      Mount(source: "./a.yml", target: "/a.yml"), Mount(source: "./conf", target: "/conf", isReadOnly: true),
+    ]
     var (laptop, clone) = (owner, ModelCheckout(place: "clone"))
     laptop.ignored = ["a.yml": "{{ x }}\r\n", "conf/one": "1", "conf/two": "2"]
     let cluster = try cluster(design(mounts), from: laptop)
@@ -54,7 +56,9 @@ import Testing
     let numbered = cluster.versions[0].job.json.text().replacing("b-data", with: "data-2")
     cluster.versions[0].job = JobView(json: try JSONValue(parsing: Array(numbered.utf8)))
     cluster.versions[0].variables = ""
-    cluster.record = cluster.record.filter { item in !["source:", "owners:", "origin"].contains { item.key.hasPrefix($0) } }
+    cluster.record = cluster.record.filter { item in
+      !["source:", "owners:", "origin"].contains { item.key.hasPrefix($0) }
+    }
     // This is what a revert after a wrong -host has left.
     cluster.record["hosts"] = "wrong.test"
     let plan = try cluster.plan(both, from: ModelCheckout(place: "clone"))

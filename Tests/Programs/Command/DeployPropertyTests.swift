@@ -38,7 +38,9 @@ import Testing
 
   @Test func `in 2,000 histories nothing is lost without consent, and nothing else is asked`() throws {
     let outcome = try explore(count: 2000) { !$0.faults.isEmpty }
-    if let history = outcome.faulty { Issue.record("\(history.faults) after\n\(history.events.joined(separator: "\n"))") }
+    if let history = outcome.faulty {
+      Issue.record("\(history.faults) after\n\(history.events.joined(separator: "\n"))")
+    }
     #expect((200...900).contains(outcome.questions) && outcome.eventsMax > 20, "\(outcome.questions) questions")
   }
 

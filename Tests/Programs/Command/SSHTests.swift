@@ -109,7 +109,8 @@ import Testing
   @Test func `no cluster stands in for one that is missing`() {
     #expect(run("system gc -cluster secnod").contains("choose default or second"))
     #expect(run("system gc -cluster=").contains("takes the name"))
-    run("cluster remove second")
+    #expect(run("cluster remove second").contains("-yes skips the question"))
+    run("cluster remove -yes second")
     #expect(run("system gc").contains(#"No cluster is saved as "second""#))
   }
 

@@ -74,7 +74,9 @@ extension ComposeConverter {
 
   private func read(_ entry: ComposeValue, at target: String, for service: ComposeService) throws {
     guard target.hasPrefix("/") else { throw entry.expected("SOURCE:TARGET, with an absolute path as the target") }
-    if entry["type"]?.text == "tmpfs" { return service.tmpfs.append((target, try entry["tmpfs"]?["size"]?.byteCount())) }
+    if entry["type"]?.text == "tmpfs" {
+      return service.tmpfs.append((target, try entry["tmpfs"]?["size"]?.byteCount()))
+    }
     guard let parsed = mountEntry(entry, at: target, for: service) else {
       return note("A volume without a name is left out. If it holds data, name it.", at: entry)
     }
@@ -120,7 +122,9 @@ extension ComposeConverter {
     return volume
   }
 
-  private func list(_ source: String, at target: String, _ isReadOnly: Bool, label: String?, for service: ComposeService) {
+  private func list(
+    _ source: String, at target: String, _ isReadOnly: Bool, label: String?, for service: ComposeService
+  ) {
     var mount = ComposeMount(service: service.name, target: target)
     (mount.source, mount.isReadOnly, mount.label) = (source, isReadOnly, label)
     mounts.append(mount)
@@ -184,7 +188,9 @@ extension ComposeConverter {
       } else if host.entry(path) != .missing {
         try (value["source"] ?? value).requireLocalChoice(of: "a file")
       }
-      if !entry.isReadOnly { note("This is sent with the job, so what the container changes in it is lost.", at: value) }
+      if !entry.isReadOnly {
+        note("This is sent with the job, so what the container changes in it is lost.", at: value)
+      }
       list(entry.source, at: entry.target, entry.isReadOnly, label: nil, for: service)
       send(files, from: path, to: entry.target, entry.isReadOnly, for: service)
     case .volume:
@@ -307,7 +313,8 @@ extension ComposeConverter {
       let source = path.map { "\(host.relative($0)) is missing, or is no small text file" } ?? "it has no value here"
       throw ComposeError("\(service.name) needs \(name), but \(source). Give it a file.", at: declared.place)
     }
-    for index in files.indices where kind == "secrets" || secrets.occurs(in: files[index].text) {
+    let isSecret = kind == "secrets" || holdsSecret(declared)
+    for index in files.indices where isSecret || secrets.occurs(in: files[index].text) {
       files[index].isSecret = true
     }
     if files.count == 1 { files[0].name = name }

@@ -21,8 +21,16 @@ enum ClusterCommands {
         call.console.print("nomad now uses the cluster \(call.arguments[0].quoted).")
         warnOfOverrides(call)
       },
-      command("remove", ["<name>"], "Forget a saved cluster", "Nothing changes in the cluster itself.") { saved, call in
-        try remove(call.arguments[0], from: saved, call)
+      command(
+        "remove", ["<name>"], "Forget a saved cluster", "Nothing changes in the cluster itself.",
+        options: [Option(.yes, help: "Do not ask before forgetting a token.")]
+      ) { saved, call in
+        let name = call.arguments[0]
+        // This may be the only copy of the token.
+        if hasToken(name, in: saved), !call.confirm("Forget \(name.quoted) with its token?") {
+          throw ClientError(text: "The cluster \(name.quoted) stays saved.")
+        }
+        try remove(name, from: saved, call)
       },
     ]
   }
@@ -69,8 +77,12 @@ enum ClusterCommands {
         + "Keep both with \(remedy), or replace it with -force.")
   }
 
+  private static func hasToken(_ name: String, in saved: SavedClusters) -> Bool {
+    (try? Invitation(saved.content(of: name)))?.token.isEmpty == false
+  }
+
   static func remove(_ name: String, from saved: SavedClusters, _ call: Invocation) throws {
-    let hasToken = (try? Invitation(saved.content(of: name)))?.token.isEmpty == false
+    let hasToken = hasToken(name, in: saved)
     try saved.remove(name)
     call.console.print(
       "The cluster \(name.quoted) is forgotten."

@@ -112,7 +112,6 @@ struct Application {
     let conversion = try ComposeConversion.convert(given, name: running.name, hosts: hosts ?? [], on: host)
     submitted.job = try Self.parse(conversion, workplace.files)
     take(conversion)
-    files = local.keys.filter { variableFiles.contains($0) || $0.hasSuffix(".yaml") || $0.hasSuffix(".yml") }.sorted()
     let values = Set(conversion.secrets.map(\.value))
     inputs.privateFiles = local.merging(recalled) { own, _ in own }
       .filter { variableFiles.contains($0.key) || values.contains($0.value) }
@@ -144,8 +143,10 @@ struct Application {
   }
 
   private mutating func take(_ conversion: ComposeConversion) {
-    notes = conversion.notes
-    builds = conversion.builds.map { ImageBuild(image: $0.image, arguments: $0.arguments, environment: $0.environment) }
+    (notes, files, outsideFiles) = (conversion.notes, conversion.files, conversion.outsideFiles)
+    builds = conversion.builds.map {
+      ImageBuild(image: $0.image, arguments: $0.arguments, environment: $0.environment, mayPull: !$0.startsFromOwnImage)
+    }
     volumeFiles = conversion.volumes.map { ($0.name, Array($0.specification.utf8)) }
     (inputs.hosts, origin.hosts, mounts) = (conversion.hosts, conversion.hosts, conversion.mounts)
     for var mount in mounts {

@@ -12,7 +12,9 @@ extension Checkout {
     func isYAML(_ path: String) -> Bool { path.hasSuffix(".yaml") || path.hasSuffix(".yml") }
     let call = invocation
     let jobFiles = names.filter { $0.hasSuffix(".nomad.hcl") || $0.hasSuffix(".nomad") }
-    let usual = ComposeOutline.usualFiles.first(where: names.contains)
+    let isChosen = try self.paths.isEmpty && ComposeOutline.hasChosenFiles(on: ComposeCommand.host(for: call))
+    // With COMPOSE_FILE the folder stands for those files, and not for the compose.yaml of an earlier release.
+    let usual = isChosen ? "." : ComposeOutline.usualFiles.first(where: names.contains)
     var paths = self.paths.isEmpty && usual == nil ? jobFiles : self.paths
     if paths.isEmpty, usual == nil {
       throw ClientError(text: "this folder has neither a compose.yaml nor a *.nomad.hcl; name the file to deploy")
@@ -44,6 +46,7 @@ extension Checkout {
   private func rememberedPaths(_ running: RunningApplication, usual: String?) throws -> [String] {
     let paths = running.record.inputs.paths
     guard !paths.isEmpty, paths.allSatisfy(invocation.system.exists) else { return [] }
+    if usual == ".", paths.allSatisfy({ $0.hasSuffix(".yaml") || $0.hasSuffix(".yml") }) { return [] }
     if paths.count == 1, paths[0] == usual || paths[0] == running.name + ".nomad.hcl" { return paths }
     let former = paths.joined(separator: ", ").withoutControls()
     throw ClientError(text: "the last release was made from \(former); name the files that you want to deploy")
