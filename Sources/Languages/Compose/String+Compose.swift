@@ -28,7 +28,9 @@ extension String {
   var parentFolder: String { (self + "/..").normalizedPath }
 
   /// Whether this is one of the words of a list with spaces.
-  func isOne(of list: String) -> Bool { list.split(whereSeparator: \.isWhitespace).contains(self[...]) }
+  func isOne(of list: String) -> Bool {
+    list.utf8.split { $0 == 0x20 || $0 == 0x0A }.contains { $0.count == utf8.count && $0.elementsEqual(utf8) }
+  }
 
   func isWithin(_ folder: String) -> Bool { self == folder || hasPrefix(folder + "/") }
 

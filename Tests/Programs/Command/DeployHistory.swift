@@ -43,6 +43,12 @@ struct ApplicationDesign {
   }
 }
 
+/// Parsing is a third of a plan's time, and most jobs come again.
+final class ParsedJobs {
+  /// By the files that they may read, and by their text.
+  var jobs: [[String: String]: [String: JSONObject]] = [:]
+}
+
 /// A folder from which somebody deploys.
 struct ModelCheckout {
   var place: String
@@ -52,7 +58,7 @@ struct ModelCheckout {
   /// The other files that Git ignores.
   var ignored: [String: String] = [:]
 
-  func workplace(_ design: ApplicationDesign) -> Workplace {
+  func workplace(_ design: ApplicationDesign, parsed: ParsedJobs = ParsedJobs()) -> Workplace {
     var texts = ignored.merging(["compose.yaml": design.yaml]) { $1 }
     texts[".env"] = key.map { "API_KEY=\($0)\n" }
     let files = Dictionary(uniqueKeysWithValues: texts.map { ("/shop/" + $0, Array($1.utf8)) })
@@ -64,11 +70,14 @@ struct ModelCheckout {
       if let bytes = files[path] { return .file(bytes: bytes.count, isExecutable: false) }
       return below(path).isEmpty ? .missing : .folder(names: below(path))
     }
-    var workplace = Workplace(
-      host: ComposeHost(directory: "/shop", environment: [:], entry: entry) { files[$0] },
-      files: JobFileSystem(
-        currentDirectory: "/shop", homeDirectory: "/",
-        read: { files[absolute($0)].map { .success($0) } ?? .failure(.missing) }, list: { below(absolute($0)) }))
+    let system = JobFileSystem(
+      currentDirectory: "/shop", homeDirectory: "/",
+      read: { files[absolute($0)].map { .success($0) } ?? .failure(.missing) }, list: { below(absolute($0)) })
+    var workplace = Workplace(host: ComposeHost(directory: "/shop", environment: [:], entry: entry) { files[$0] }) {
+      let job = try parsed.jobs[ignored]?[$0] ?? system.parse(converted: $0)
+      parsed.jobs[ignored, default: [:]][$0] = job
+      return job
+    }
     workplace.identity = CheckoutIdentity(repository: repository, place: place)
     workplace.tracked = { _ in ["compose.yaml": true] }
     return workplace
@@ -87,6 +96,7 @@ struct ModelCluster {
   var versions: [Version] = []
   var record: [String: String] = [:]
   var secrets: [String: String] = [:]
+  let parsed = ParsedJobs()
   var bug: RunningApplication.PlantedBug?
 
   func plan(_ design: ApplicationDesign, from checkout: ModelCheckout, hosts: [String]? = nil) throws -> DeployPlan {
@@ -95,7 +105,8 @@ struct ModelCluster {
       variables: versions.first?.variables ?? "", record: ApplicationRecord(GuardedVariable(path: "", items: record)),
       variable: GuardedVariable(path: "", items: secrets))
     running.plantedBug = bug
-    let application = try Application(compose: [], hosts: hosts, at: checkout.workplace(design), running)
+    let application = try Application(
+      compose: [], hosts: hosts, at: checkout.workplace(design, parsed: parsed), running)
     let isSame = versions.first?.job.json["TaskGroups"] == application.job.json["TaskGroups"]
     return DeployPlan(application, running, diff: DiffView(json: ["Type": isSame ? "None" : "Edited"]))
   }
@@ -195,7 +206,6 @@ struct DeployHistory {
     events.append("\(min(steps, 6)) steps, with consent to \(plan.losses.map(\.name))")
     if !hasAsked { judge(after: before, from: checkout) }
     if let key = checkout.key, key != before.key, steps > 1 { setters[key, default: []].insert(checkout.place) }
-    // With no more than the record written, a checkout without `.env` is still to get the former one.
     guard steps == .max else { return }
     judgeContents()
     let again = try cluster.plan(shuffled, from: checkout)

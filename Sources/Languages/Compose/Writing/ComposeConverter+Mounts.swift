@@ -178,6 +178,9 @@ extension ComposeConverter {
         $0.service == service.name && $0.target == entry.target && $0.label == nil
       }
       let wasVolume = host.running?.mounts.contains { $0.service == service.name && $0.label == labels[entry.source] }
+      if wasVolume == true, case .files = fate {
+        note("\(shown) stays a volume. To send this machine's files, first deploy once without the mount.", at: value)
+      }
       if wasVolume == true || (wasSent != true && !isSourceCode(path, of: service)) { fate = .volume }
     }
     switch fate {

@@ -19,8 +19,13 @@ struct ComposeMountEntry {
     return slug.isEmpty ? "data" : slug
   }
 
-  /// Whether a release could have given this source that label, from whichever folder it was made.
-  func couldHave(_ label: String) -> Bool {
+  /// Whether a running mount, which has this label, could be of this source. An absolute path is spelled as a relative
+  /// one by the checkout that it lies in.
+  func couldBe(_ mount: ComposeMount, label: String) -> Bool {
+    guard mount.source.isEmpty else {
+      let (first, second) = (min(source, mount.source), max(source, mount.source))
+      return first.hasPrefix("./") && second.hasPrefix("/") && second.hasSuffix(first.dropFirst())
+    }
     let stems = [usualLabel, source.lastComponent.slug]
     let isNumbered = stems.contains { label.hasPrefix($0 + "-") && UInt(label.dropFirst($0.count + 1)) != nil }
     return stems.contains(label) || isNumbered || (path != nil && !isOwn && source.slug.hasSuffix("-" + label))
@@ -72,7 +77,7 @@ extension ComposeConverter {
               return false
             }
             let isSame = isRenamed ? service(mount.service) == nil : mount.service == entry.service.name
-            return isSame && entry.couldHave(label)
+            return isSame && entry.couldBe(mount, label: label)
           }?.label
       }
     }

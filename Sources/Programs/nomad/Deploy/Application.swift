@@ -6,7 +6,8 @@ import JobFile
 /// The machine that an application is read from. A test gives it files that are in memory.
 struct Workplace {
   var host: ComposeHost
-  var files: JobFileSystem
+  /// Parses a converted job, which reads the mounted files.
+  var parse: (String) throws -> JSONObject
   var identity = CheckoutIdentity()
   /// The name of the token; empty without ACLs.
   var token = ""
@@ -14,6 +15,18 @@ struct Workplace {
   var isPipeline = false
   /// Those of the given paths in the checkout that Git has, each with whether it is unmodified. Nil outside Git.
   var tracked: ([String]) throws -> [String: Bool]? = { _ in nil }
+}
+
+extension JobFileSystem {
+  /// See `Workplace.parse`.
+  func parse(converted text: String) throws -> JSONObject {
+    var request = JobFileRequest(name: "job", bytes: Array(text.utf8), random: RandomSource(seed: 0))
+    request.files = self
+    switch request.parse() {
+    case .failure(let error): throw ClientError(text: error.commandText(file: "the converted job"))
+    case .success(let job): return job
+    }
+  }
 }
 
 /// A job with everything that it needs, as a checkout describes it in view of what runs.
@@ -110,7 +123,7 @@ struct Application {
       return stored.item(for: name, value: value, isRemembered: isRemembered(value))
     }
     let conversion = try ComposeConversion.convert(given, name: running.name, hosts: hosts ?? [], on: host)
-    submitted.job = try Self.parse(conversion, workplace.files)
+    submitted.job = try workplace.parse(conversion.job)
     take(conversion)
     let values = Set(conversion.secrets.map(\.value))
     inputs.privateFiles = local.merging(recalled) { own, _ in own }
@@ -130,16 +143,6 @@ struct Application {
       if isUntracked, isSent("./" + path) { origin.untracked.insert("./" + path) }
     }
     origin.untracked.formUnion(running.origin.untracked.filter { local[String($0.dropFirst(2))] == nil && isSent($0) })
-  }
-
-  private static func parse(_ conversion: ComposeConversion, _ files: JobFileSystem) throws -> JSONObject {
-    var request = JobFileRequest(
-      name: conversion.name, bytes: Array(conversion.job.utf8), random: RandomSource(seed: 0))
-    request.files = files
-    switch request.parse() {
-    case .failure(let error): throw ClientError(text: error.commandText(file: "the converted job"))
-    case .success(let job): return job
-    }
   }
 
   private mutating func take(_ conversion: ComposeConversion) {

@@ -75,7 +75,7 @@ extension Checkout {
     if let flag = [FlagName.var, .varFile].first(where: call.flags.isGiven) {
       throw ClientError(text: "-\(flag.rawValue) is for job files; a Compose file takes its variables from .env")
     }
-    var workplace = Workplace(host: ComposeCommand.host(for: call), files: call.system.files, identity: identity)
+    var workplace = Workplace(host: ComposeCommand.host(for: call), parse: call.system.files.parse, identity: identity)
     // Without ACLs there is no token, and this request fails.
     let response = try client.sendUnchecked("GET", "/v1/acl/token/self")
     if response.status == 200, case let token = try client.json(response), token.text("AccessorID").count == 36 {

@@ -5,8 +5,8 @@ import Ingress
 import IngressRecords
 import Workload
 
-/// `nomad deploy`. It looks, decides on a `DeployPlan`, prints that, asks about its losses, and only then builds, pushes
-/// and writes.
+/// `nomad deploy`. It looks, decides on a `DeployPlan`, prints that, asks about its losses, and only then builds,
+/// pushes and writes.
 struct DeployCommand {
   private let plan: DeployPlan
   private let images: ApplicationImages
@@ -69,23 +69,24 @@ struct DeployCommand {
     var images = try ApplicationImages(for: application, replacing: running.current, client, call)
     application.inputs.digests = images.digests
 
-    func decide() throws -> DeployPlan {
+    func decide(_ compare: (JobView) throws -> DiffView) rethrows -> DeployPlan {
       var pinned = application
       pinned.submitted.job = images.pinned(application.job)
-      let body: RequestBody<JobRequestField> = [.job: pinned.job.json, .diff: true]
-      let diff = try client.json(client.put(running.path + "/plan", [], body)).as(PlanView.self).diff
       return DeployPlan(
-        pinned, running, diff: diff, found: images.changes + volumes.changes, unbuilt: images.unbuilt.map(\.name),
-        commit: checkout.commit)
+        pinned, running, diff: try compare(pinned.job), found: images.changes + volumes.changes,
+        unbuilt: images.unbuilt.map(\.name), commit: checkout.commit)
     }
-    var plan = try decide()
+    var plan = try decide { job in
+      let body: RequestBody<JobRequestField> = [.job: job.json, .diff: true]
+      return try client.json(client.put(running.path + "/plan", [], body)).as(PlanView.self).diff
+    }
     print(plan, after: nil, call)
     if !call.flags.bool(.dryRun) {
       guard try consents(to: plan.losses, running.name, call) else { return nil }
       if !images.unbuilt.isEmpty {
         let earlier = plan
         try images.build(versions: running.versions, checkout.invocation)
-        plan = try decide()
+        plan = decide(earlier.diff(withBuildsOf:))
         print(plan, after: earlier, call)
         guard try consents(to: plan.losses.filter { !earlier.losses.contains($0) }, running.name, call) else {
           return nil
@@ -114,7 +115,7 @@ struct DeployCommand {
       return call.console.print(bytes: Array((plan.json.sorted.text(pretty: true) + "\n").utf8))
     }
     for line in plan.lines(after: earlier) { call.console.print(line) }
-    guard call.flags.bool(.verbose), plan.isChanged, plan.unbuilt.isEmpty || call.flags.bool(.dryRun) else { return }
+    guard call.flags.bool(.verbose), plan.isChanged, earlier == nil else { return }
     call.console.print(JobDiffFormatter(console: call.console, isVerbose: false).text(plan.diff))
   }
 

@@ -10,6 +10,9 @@ struct DeployLoss: Equatable {
   /// A clause without a full stop.
   let text: String
 
+  /// What the servers say of a task whose allocations a change replaces.
+  static let replacement = "forces create/destroy update"
+
   static func all(of application: Application, _ running: RunningApplication, diff: DiffView) -> [DeployLoss] {
     let comparison = Comparison(application, running)
     var losses = comparison.otherApplication + comparison.names + comparison.volumes + comparison.hiddenFolders
@@ -150,7 +153,7 @@ private struct Comparison {
   /// Such a folder lasts only as long as its allocation.
   func imageVolumes(_ diff: DiffView) -> [DeployLoss] {
     diff.taskGroups.filter { group in
-      group.type == "Deleted" || group.tasks.flatMap(\.annotations).contains { $0.contains("destroy") }
+      group.type == "Deleted" || group.tasks.contains { $0.annotations.contains(DeployLoss.replacement) }
         || group.updates.contains { $0.count > 0 && ($0.name.contains("destroy") || $0.name == "canary") }
     }.flatMap { group in
       (running.imageVolumes[group.name] ?? []).sorted().map {

@@ -3,7 +3,7 @@ import HTTP
 import History
 import Workload
 
-/// What a deploy will do, and what that loses. It is decided without any I/O, from what the checkout says and what runs.
+/// What a deploy will do, and what that loses. It is decided without I/O, from what the checkout says and what runs.
 struct DeployPlan {
   /// A row of the printed plan.
   struct Change: Equatable {
@@ -57,6 +57,28 @@ struct DeployPlan {
     changes += old.symmetricDifference(new).sorted().map { Change("route", $0, old.contains($0) ? "removed" : "new") }
     guard isChanged else { return }
     changes += diff.taskGroups.map { Change(application.isCompose ? "service" : "group", $0.name, summary(of: $0)) }
+  }
+
+  /// The `diff` for the same job with the digests of its builds. The servers would not compare it before the push.
+  func diff(withBuildsOf built: JobView) -> DiffView {
+    let task: JSONValue = [
+      "Type": "Edited", "Annotations": [.string(DeployLoss.replacement)],
+      "Fields": [["Type": "Edited", "Name": .string("Meta[\(ImageReference.metaKey)]")]],
+    ]
+    var result = diff.json.object ?? JSONObject()
+    var groups = diff.taskGroups.compactMap(\.json.object)
+    for (before, after) in zip(job.taskGroups, built.taskGroups) {
+      let name = JSONValue.string(after.name)
+      if !groups.contains(where: { $0["Name"] == name }) { groups.append(["Name": name, "Type": "None"]) }
+      guard before.tasks.map(\.pushedBuild) != after.tasks.map(\.pushedBuild),
+        let index = groups.firstIndex(where: { $0["Name"] == name }), groups[index]["Type"] != "Added"
+      else { continue }
+      groups[index]["Type"] = "Edited"
+      groups[index]["Tasks"] = .array((groups[index]["Tasks"]?.array ?? []) + [task])
+      result["Type"] = "Edited"
+    }
+    result["TaskGroups"] = .array(groups.map(JSONValue.object))
+    return DiffView(json: .object(result))
   }
 
   // MARK: Writes

@@ -120,7 +120,8 @@ extension TaskGroupView {
 
   /// The volumes of all tasks but one that fills them, and the files of `service`. `secrets` is the job's variable.
   func mounts(ofJob job: String, secrets: [String: String]) -> [ComposeMount] {
-    var result = (service.map { [$0] } ?? tasks).flatMap(\.volumeMounts).map { found in
+    var result = tasks.filter { $0.name == name || !$0.name.hasPrefix("fill-volumes") }.flatMap(\.volumeMounts).map {
+      found in
       var mount = ComposeMount(service: name, target: found.json.text("Destination"))
       (mount.label, mount.isReadOnly) = (found.volume, found.readOnly)
       return mount
