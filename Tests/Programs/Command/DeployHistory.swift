@@ -161,7 +161,7 @@ struct DeployHistory {
 
   /// Their names collide, or they are nested.
   private static let sources = [
-    "data", "./data", "./data/uploads", "/srv/a/data", "/srv/b/data", "/opt/a/data", "./pages", "pages",
+    "data", "./data", "./data/uploads", "/srv/a/files", "/srv/b/files", "/opt/a/files", "./pages", "pages",
     "./settings.yml",
   ]
 

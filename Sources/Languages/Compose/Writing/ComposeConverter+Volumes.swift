@@ -23,8 +23,7 @@ struct ComposeMountEntry {
   /// one by the checkout that it lies in.
   func couldBe(_ mount: ComposeMount, label: String) -> Bool {
     guard mount.source.isEmpty else {
-      let (first, second) = (min(source, mount.source), max(source, mount.source))
-      return first.hasPrefix("./") && second.hasPrefix("/") && second.hasSuffix(first.dropFirst())
+      return isOwn ? path == mount.source : mount.source.hasPrefix("./") && source.hasSuffix(mount.source.dropFirst())
     }
     let stems = [usualLabel, source.lastComponent.slug]
     let isNumbered = stems.contains { label.hasPrefix($0 + "-") && UInt(label.dropFirst($0.count + 1)) != nil }
