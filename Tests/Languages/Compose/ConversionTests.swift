@@ -101,7 +101,8 @@ struct Converted {
 
   @Test func `a generated key is a secret under any name, and a hash or an ID is none`() throws {
     let key = "test_" + String(repeating: "aB3", count: 8)
-    let file = "PAYMENTS=\(key)\nCOMMIT=\(String(repeating: "ab3", count: 13))\nCLIENT_ID=x\(key)\nMODE=Production2\n"
+    let (commit, id) = (String(repeating: "ab3", count: 13), String(repeating: "aB4", count: 8))
+    let file = "PAYMENTS=\(key)\nCOMMIT=\(commit)\nCLIENT_ID=\(id)\nMODE=Production2\n"
     let converted = try Converted("services: {web: {image: a, env_file: .env}}", [".env": file])
     #expect(converted.result.secrets.map(\.name) == ["PAYMENTS"])
   }

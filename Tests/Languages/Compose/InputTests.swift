@@ -9,6 +9,8 @@ import Testing
   @Test(arguments: ["a${API_TOKEN}b", "['a${INDIRECT}=b']", "{a: 'a${NONE:-$API_TOKEN}'}", "['a=/a${API_TOKEN}']"])
   func `in no key does a secret reach the job, a note or a refusal`(value: String) {
     for key in ComposeKey.all where key.secrecy != .local {
+      // One form is enough for a key that the converter never reads.
+      if key.fate != .honoured, key.values.isEmpty, !value.hasPrefix("a") { continue }
       var (yaml, others) = key.sample(value.hasPrefix("a") ? "'\(value)'" : value)
       others[".env"] = Self.variables
       let shown: String

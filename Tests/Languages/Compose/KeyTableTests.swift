@@ -8,10 +8,10 @@ extension ComposeKey {
     let parts = path.split(separator: ".").map { $0 == "*" ? "web" : String($0) }
     var text = value
     for (index, part) in parts.enumerated().reversed() {
-      let isEntry = index == 3 && parts[0] == "services" && Self.entries[parts[2]] != nil
-      let beside = isEntry ? Self.entries[parts[2], default: [:]].filter { $0.key != part } : [:]
+      let entry = Self.entries[parts[..<index].dropFirst(2).joined(separator: ".")]
+      let beside = (entry ?? [:]).filter { $0.key != part }
       text = "{" + (beside.map { "\($0): \($1)" }.sorted() + ["\(part): \(text)"]).joined(separator: ", ") + "}"
-      if isEntry { text = "[\(text)]" }
+      if entry != nil { text = "[\(text)]" }
     }
     let base = "services: {web: {image: a, healthcheck: {test: a}}}\nvolumes: {v: {}}\n"
     return (base + "secrets: {s: {file: s}}\nconfigs: {s: {file: s}}", ["compose.override.yaml": text, "s": "text"])
@@ -19,7 +19,8 @@ extension ComposeKey {
 
   private static let entries = [
     "ports": ["target": "1"], "volumes": ["source": "v", "target": "/v"], "secrets": ["source": "s"],
-    "configs": ["source": "s"], "env_file": ["path": "none", "required": "false"], "gpus": ["count": "1"],
+    "configs": ["source": "s"], "env_file": ["path": "s"], "gpus": ["count": "1"],
+    "build.secrets": ["source": "s"], "deploy.resources.reservations.devices": ["driver": "nvidia"],
   ]
 }
 
@@ -44,7 +45,8 @@ extension ComposeKey {
         let isRight =
           switch fate {
           case .honoured, .moot: !isRefused && !text.contains("\(last) is left out")
-          case .leftOut(let remedy): !isRefused && text.contains("\(last) is left out.") && text.contains(remedy)
+          case .leftOut(let remedy):
+            !isRefused && text.contains("\(last) is left out." + (remedy.isEmpty ? "" : " " + remedy))
           case .differs(let sentence): outcome(key.sample("3")).text.contains(sentence)
           case .refused(let remedy): isRefused && text.contains(remedy)
           }

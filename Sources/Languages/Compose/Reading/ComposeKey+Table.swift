@@ -70,7 +70,8 @@ extension ComposeKey {
   private static let service = below(
     "services.*.",
     rows("image container_name hostname user working_dir init tty stdin_open read_only scale x-host expose links"),
-    rows("extra_hosts group_add stop_signal build deploy profiles extends extends.service extends.file"),
+    rows("extra_hosts group_add stop_signal build deploy"),
+    rows("profiles extends extends.service extends.file", secrecy: .local),
     rows("command entrypoint environment healthcheck.test", secrecy: .kept),
     rows("labels", secrecy: .kept, remark: "Traefik's labels become tags, in which a secret is refused."),
     rows("env_file env_file.path env_file.required", secrecy: .local),
@@ -102,7 +103,7 @@ extension ComposeKey {
     rows("healthcheck.start_interval", .moot),
     rows(
       "healthcheck.retries",
-      .differs("retries only gives a new instance time. One that runs is withdrawn after two failures in four checks.")),
+      .differs("retries only gives a new instance time. Later, two failures in four checks withdraw it.")),
     rows("ports", remark: "A note names each port that stays private, or that the ingress takes."),
     rows("ports.target ports.published ports.host_ip"),
     rows("ports.protocol ports.(option)", .refused("Only TCP and UDP are published."), ["tcp udp": .honoured]),

@@ -61,13 +61,17 @@ extension ComposeConverter {
   /// Whether a secret variable goes into the text of one of the file's `configs`.
   func holdsSecret(_ declared: ComposeValue) -> Bool {
     let variable = declared["environment"]?.text.flatMap(project.variables.traced)
-    return (declared["content"]?.traced ?? variable)?.sources.contains(where: secrets.isSecret) == true
+    return (declared["content"]?.traced ?? variable)?.sources.contains(where: isOrHoldsSecret) == true
+  }
+
+  private func isOrHoldsSecret(_ source: TracedText.Source) -> Bool {
+    secrets.isSecret(source) || ComposeSecrets.hasPasswordInURL(source.value)
   }
 
   private func refuseSecret(in text: TracedText, of key: String, at value: ComposeValue, exceptPaths: Bool = false)
     throws
   {
-    for source in text.sources where secrets.isSecret(source) || ComposeSecrets.hasPasswordInURL(source.value) {
+    for source in text.sources where isOrHoldsSecret(source) {
       if exceptPaths, ["/", "./", "../", "~/"].contains(where: source.value.hasPrefix) { continue }
       throw ComposeError(
         "\(source.name) counts as a secret, and in \(key) every reader of the job would see it. Take it out, or use "
