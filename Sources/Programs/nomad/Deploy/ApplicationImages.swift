@@ -30,7 +30,7 @@ struct ImageBuild {
     defer { if isBuilt { engine.remove(tag: tag) } }
     try ChildProgram.requireNoInterruption()
     guard isBuilt else {
-      let hint = environment["DOCKER_BUILDKIT"] == nil ? "" : "; secrets and additional contexts need Docker's buildx"
+      let hint = arguments.contains("--build-context") ? "; for additional_contexts, Docker needs buildx" : ""
       throw ClientError(text: "the build of \(image) has failed, so nothing was released" + hint)
     }
     let latest = known.first { $0.name == name && $0.isCurrent && $0.copies != 0 }?.blobs.first?.digest
