@@ -131,6 +131,11 @@ struct Converted {
     #expect(build?.environment == ["TOKEN": "hunter2"])
   }
 
+  @Test func `a shared image is named after its first service, whatever that waits for`() throws {
+    let yaml = "services: {web: {build: ., depends_on: [migrate]}, migrate: {build: .}}"
+    #expect(try Converted(yaml).result.builds.map(\.image) == ["shop-web:1"])
+  }
+
   @Test func `a copy under another name has its own volumes`() throws {
     let yaml = "name: own\nservices: {db: {image: a, volumes: ['db_data:/d']}}\nvolumes: {db_data: {name: fixed}}"
     #expect(try Converted(yaml).result.volumes.map(\.name) == ["own-db-data"])

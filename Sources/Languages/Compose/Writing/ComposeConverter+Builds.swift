@@ -20,8 +20,10 @@ extension ComposeConverter {
   func chooseBuilds() throws -> [ComposeConversion.Build] {
     var bases: [String: [ComposeService]] = [:]
     for service in services { bases[service.name] = try self.bases(of: service) }
+    let order = try buildOrder(bases)
     var builds: [ComposeConversion.Build] = []
-    for service in try buildOrder(bases) {
+    // A shared image has the name of its first service. A new dependency must not rename it, and so replace its users.
+    for service in services {
       let isBase = bases.values.joined().contains { $0 === service }
       guard let build = try build(of: service, isBase: isBase, hasBase: bases[service.name]?.isEmpty == false) else {
         continue
@@ -33,7 +35,7 @@ extension ComposeConverter {
       let isNamed = isBase || services.contains { $0["image"]?.text == service.image }
       if let twin, !isNamed { service.image = twin.image } else { builds.append(build) }
     }
-    return builds.distinct
+    return order.flatMap { service in builds.filter { $0.image == service.image && service["build"] != nil } }.distinct
   }
 
   // MARK: Order
