@@ -259,7 +259,7 @@ def a_deployer_gets_the_url_and_keeps_it(site):
 def mounts_stay_what_they_are(site):
     def service(name, *mounts):
         return f"""  {name}: {{build: ., command: httpd -f -h /, stop_signal: SIGKILL, restart: always,
-          volumes: [{", ".join(mount + ":nocopy" for mount in mounts)}]}}\n"""
+          volumes: [{", ".join(mounts)}]}}\n"""
 
     def deploy(*services):
         (site.host.root / "wiki/compose.yaml").write_text("name: wiki\nservices:\n" + "".join(services))
@@ -269,7 +269,7 @@ def mounts_stay_what_they_are(site):
     web = service("web", "/srv/web/data:/data", "./data/uploads:/uploads")
     deploy(web)
     site.run("nomad job exec wiki web sh -c 'echo own >/data/a; echo shared >/uploads/a'")
-    deploy(service("search", "/srv/search/data:/data", "./data:/backup"), web)
+    deploy(service("search", "/srv/search/data:/data", "./data:/backup:ro"), web)
     expect(site.run("nomad job exec wiki search sh -c 'cat /backup/uploads/a; echo /data/*'"), "shared\n/data/*\n")
     expect_in(site.run("nomad job exec wiki web cat /data/a"), "own")
     expect_in(site.run("echo new >../wiki/root/edition; nomad deploy ../wiki", 1), "-lose web:/store")
