@@ -41,12 +41,12 @@ struct ApplicationSecrets {
   }
 
   /// The item for the `value` that the files have. A value that `isRemembered` comes from a file that this checkout
-  /// lacks, and so does not undo a revert.
+  /// lacks. It may be older or newer than the running one, and so never replaces that.
   func item(for name: String, value: String, isRemembered: Bool) -> String {
     let hash = Self.hash(value)
     let known = generations(of: name)
     let current = known.map(\.item).filter(running.contains)
-    if isRemembered, origins.values.contains(hash), let item = current.first, items[item] != nil { return item }
+    if isRemembered, let item = current.first, items[item] != nil { return item }
     // While the files say what they said before, the cluster's value counts, because somebody may have changed it.
     let kept = (current + known.map(\.item)).first { items[$0] == value || origins[$0, default: hash] == hash }
     return kept ?? known.first.map { "\(name)__\($0.number + 1)" } ?? name
