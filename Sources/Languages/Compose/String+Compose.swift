@@ -28,7 +28,9 @@ extension String {
   var parentFolder: String { (self + "/..").normalizedPath }
 
   /// Whether this is one of the words of a list with spaces.
-  func isOne(of list: String) -> Bool { list.split(whereSeparator: \.isWhitespace).contains(self[...]) }
+  func isOne(of list: String) -> Bool {
+    list.utf8.split { $0 == 0x20 || $0 == 0x0A }.contains { $0.count == utf8.count && $0.elementsEqual(utf8) }
+  }
 
   func isWithin(_ folder: String) -> Bool { self == folder || hasPrefix(folder + "/") }
 
@@ -41,28 +43,5 @@ extension String {
       name = "\(self)\(separator)\(number)"
     }
     return name
-  }
-
-  /// Splits a command as Compose does: quotes and backslashes count, and nothing is expanded. Nil for an open quote.
-  var shellWords: [String]? {
-    var words: [String] = []
-    var word: String?
-    var quote: Character?
-    var rest = self[...]
-    while let next = rest.popFirst() {
-      if next == "\\", quote != "'", let escaped = rest.popFirst() {
-        word = (word ?? "") + (escaped == "n" ? "\n" : escaped == "t" ? "\t" : String(escaped))
-      } else if next == quote {
-        quote = nil
-      } else if quote == nil, next == "'" || next == "\"" {
-        quote = next
-        word = word ?? ""
-      } else if quote == nil, next.isWhitespace {
-        if let finished = word.take() { words.append(finished) }
-      } else {
-        word = (word ?? "") + String(next)
-      }
-    }
-    return quote == nil ? words + (word.map { [$0] } ?? []) : nil
   }
 }

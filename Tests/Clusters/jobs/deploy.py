@@ -117,9 +117,31 @@ def a_fresh_clone_makes_nothing_twice(site):
 
 
 @STEPS.add
+def a_slip_in_another_checkout_changes_nothing(site):
+    def state():
+        return site.host.api("/v1/job/shop")["Version"], site.run("nomad var list -out json | cksum")
+
+    before = state()
+    for slip, loss in {
+            "echo SECRET_KEY=change-me >.env": "SECRET_KEY",
+            "sed -i 's/data:.data/.\\/store:\\/data/' compose.yaml": "default--shop-data",
+            "sed -i 's/\"..nginx.conf:[^ ]* //' compose.yaml": "front:/etc/nginx/nginx.conf",
+            "rm -rf .git; git init -q; git -c user.name=b -c user.email=b@b commit -qm b --allow-empty": "shop",
+    }.items():
+        output = site.run(f"git clone -q . ../slip; cd ../slip; {slip}; nomad deploy -name shop", 1)
+        expect_in(output, f"add -lose {loss}")
+        site.run("rm -rf ../slip")
+    expect(state(), before)
+    expect_in(site.run("cd ../clone; rm nginx.conf; nomad deploy -name shop"), "nothing has changed")
+
+
+@STEPS.add
 def a_release_replaces_only_what_has_changed(site):
     before, commit = site.instances("front", "db"), site.commit("two", "b")
-    site.run("git archive --add-file=.env HEAD | nomad deploy -name shop -")
+    # The folder has set the secret, and an archive is another checkout.
+    command = "git archive --add-file=.env HEAD | nomad deploy -name shop"
+    expect_in(site.run(f"{command} -", 1), "add -lose SECRET_KEY")
+    site.run(f"{command} -lose SECRET_KEY -")
     site.serves("two hunter2-b store 1 one two")
     expect(site.instances("front", "db"), before)
     expect_in(site.run("nomad job history shop"), commit)
@@ -129,7 +151,7 @@ def a_release_replaces_only_what_has_changed(site):
 def a_broken_release_costs_nothing(site):
     before = site.instances("front", "web", "db")
     site.commit("broken", "c")
-    expect_in(site.run("nomad deploy", 1), "migrating to broken")
+    expect_in(site.run("nomad deploy -lose SECRET_KEY", 1), "migrating to broken")
     site.serves("two hunter2-b store 1 one two")
     expect_in(site.run("git reset -q --hard HEAD~ && rm .env && nomad deploy"), "nothing has changed")
     expect(site.instances("front", "web", "db"), before)
@@ -228,7 +250,29 @@ def a_deployer_gets_the_url_and_keeps_it(site):
     site.host.run("nomad ingress init -email you@example.com -domain example.com -acme-server https://127.0.0.1:1/dir")
     for command in ("nomad deploy -host shop.example.com", "nomad deploy"):
         expect_in(site.run(command), "https://shop.example.com")
+    site.run("nomad deploy -detach -host wrong.example.com -lose shop.example.com; nomad job revert shop")
+    expect_in(site.run("nomad deploy"), "nothing has changed", "https://shop.example.com")
     expect_in(site.run("nomad deploy -name copy -host shop.example.com", 1), "the job shop has the route")
+
+
+@RARER.add
+def mounts_stay_what_they_are(site):
+    def service(name, *mounts):
+        return f"""  {name}: {{build: ., command: httpd -f -h /, stop_signal: SIGKILL, restart: always,
+          volumes: [{", ".join(mounts)}]}}\n"""
+
+    def deploy(*services):
+        (site.host.root / "wiki/compose.yaml").write_text("name: wiki\nservices:\n" + "".join(services))
+        return site.run("nomad deploy ../wiki")
+
+    site.run("mkdir ../wiki; cp -a root ../wiki; (cat Dockerfile; echo VOLUME /store) >../wiki/Dockerfile")
+    web = service("web", "/srv/web/data:/data", "./data/uploads:/uploads")
+    deploy(web)
+    site.run("nomad job exec wiki web sh -c 'echo own >/data/a; echo shared >/uploads/a'")
+    deploy(service("search", "/srv/search/data:/data", "./data:/backup:ro"), web)
+    expect(site.run("nomad job exec wiki search sh -c 'cat /backup/uploads/a; echo /data/*'"), "shared\n/data/*\n")
+    expect_in(site.run("nomad job exec wiki web cat /data/a"), "own")
+    expect_in(site.run("echo new >../wiki/root/edition; nomad deploy ../wiki", 1), "-lose web:/store")
 
 
 @RARER.add
@@ -236,6 +280,47 @@ def a_job_file_gets_its_build_and_its_volume(site):
     (site.host.root / "shop/notes.nomad.hcl").write_text(JOB)
     expect_in(site.run("nomad deploy notes.nomad.hcl"), "new build", "default--notes")
     expect_in(site.run("nomad deploy notes.nomad.hcl"), "nothing has changed")
+
+
+BUILT = {
+    ".env": "COMPOSE_FILE=main.yaml\nNPM_TOKEN=hunter2-n\nHOST_KEY=tcp://hunter2:1\nLOGIN=\"hunter2 'l'\"\n",
+    "main.override.yaml": "services: {development: {image: none}}\n",
+    "main.yaml": """
+name: built
+services:
+  app:
+    build: {context: app, args: {NPM_TOKEN: $NPM_TOKEN, DOCKER_HOST: $HOST_KEY}, secrets: [login]}
+    command: httpd -f
+    stop_signal: SIGKILL
+  base: {build: base, scale: 0}
+secrets: {login: {environment: LOGIN}}
+""",
+    "base/Dockerfile": "FROM scratch\nCOPY root /\n",
+    "app/Dockerfile": """FROM built-base
+ARG NPM_TOKEN
+ARG DOCKER_HOST
+RUN --mount=type=secret,id=login echo $NPM_TOKEN $DOCKER_HOST $(cat /run/secrets/login) >/seen
+""",
+}
+
+
+@RARER.add
+def a_build_gets_its_secrets_and_its_base(site):
+    for name, text in BUILT.items():
+        path = site.host.root / "built" / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+    site.run("cp -a root ../built/base && cd ../built && nomad deploy")
+    seen = site.host.ask("docker run --rm --network none built-app:1 cat /seen")
+    expect(seen.strip(), "hunter2-n tcp://hunter2:1 hunter2 'l'")
+    expect(sorted(group["Name"] for group in site.host.api("/v1/job/built")["TaskGroups"]), ["app", "base"])
+
+
+@RARER.add
+def an_archive_reads_only_itself(site):
+    site.run("""mkdir ../linked && cd ../linked && ln -s $PWD/../shop/.env note.txt
+        echo 'services: {a: {image: a, volumes: [./note.txt:/note.txt]}}' >compose.yaml""")
+    expect_in(site.run("tar -cC ../linked . | nomad deploy -name linked -", 1), "note.txt leads out of the archive")
 
 
 @marks.docker

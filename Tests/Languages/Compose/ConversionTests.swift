@@ -10,10 +10,12 @@ struct Converted {
   let job: JSONObject
 
   init(
-    _ yaml: String, _ others: [String: String] = [:], namespace: String = "", name: String? = nil, hosts: [String] = []
+    _ yaml: String, _ others: [String: String] = [:], namespace: String = "", name: String? = nil, hosts: [String] = [],
+    adjust: (inout ComposeHost) -> Void = { _ in }
   ) throws {
     let files = Dictionary(
-      uniqueKeysWithValues: others.map { ("/shop/" + $0, Array($1.utf8)) } + [("/shop/compose.yaml", Array(yaml.utf8))])
+      uniqueKeysWithValues: others.map { (($0.hasPrefix("/") ? "" : "/shop/") + $0, Array($1.utf8)) }
+        + [("/shop/compose.yaml", Array(yaml.utf8))])
     @Sendable func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : "/shop/" + path }
     @Sendable func below(_ path: String) -> [String] {
       files.keys.filter { $0.hasPrefix(path + "/") }.map { String($0.dropFirst(path.count + 1)) }
@@ -24,6 +26,7 @@ struct Converted {
     }
     var host = ComposeHost(directory: "/shop", environment: [:], entry: entry) { files[$0] }
     host.namespace = namespace
+    adjust(&host)
     result = try .convert(["."], name: name, hosts: hosts, on: host)
     var request = JobFileRequest(name: "job", bytes: Array(result.job.utf8), random: RandomSource(seed: 1))
     request.files = JobFileSystem(
@@ -98,7 +101,8 @@ struct Converted {
 
   @Test func `a generated key is a secret under any name, and a hash or an ID is none`() throws {
     let key = "test_" + String(repeating: "aB3", count: 8)
-    let file = "PAYMENTS=\(key)\nCOMMIT=\(String(repeating: "ab3", count: 13))\nCLIENT_ID=x\(key)\nMODE=Production2\n"
+    let (commit, id) = (String(repeating: "ab3", count: 13), String(repeating: "aB4", count: 8))
+    let file = "PAYMENTS=\(key)\nCOMMIT=\(commit)\nCLIENT_ID=\(id)\nMODE=Production2\n"
     let converted = try Converted("services: {web: {image: a, env_file: .env}}", [".env": file])
     #expect(converted.result.secrets.map(\.name) == ["PAYMENTS"])
   }
@@ -125,6 +129,11 @@ struct Converted {
     let build = try Converted("services: {web: {build: {args: [A=b c, TOKEN=hunter2]}}}").result.builds.first
     #expect(build?.arguments == ["build", "-t", "shop-web:1", "--build-arg", "A=b c", "--build-arg", "TOKEN", "."])
     #expect(build?.environment == ["TOKEN": "hunter2"])
+  }
+
+  @Test func `a shared image is named after its first service, whatever that waits for`() throws {
+    let yaml = "services: {web: {build: ., depends_on: [migrate]}, migrate: {build: .}}"
+    #expect(try Converted(yaml).result.builds.map(\.image) == ["shop-web:1"])
   }
 
   @Test func `a copy under another name has its own volumes`() throws {

@@ -32,6 +32,13 @@ import Testing
     #expect(agent.run("\(command) -yes \(name)") == 0 && agent.writes.map(\.target) == answered)
   }
 
+  @Test func `keeping fewer snapshots needs an answer, and keeping more does not`() {
+    agent.answers[VolumeChanges.path] = ["Repository": ["Location": "/backups", "KeepDaily": 14]]
+    #expect(agent.run("volume backup enable -detach -keep-daily 1") == 1 && agent.writes.isEmpty)
+    #expect(agent.errors.contains("-yes"), "\(agent.errors)")
+    #expect(agent.run("volume backup enable -detach -keep-daily 90") == 0, "\(agent.errors)")
+  }
+
   @Test func `a command that Nomad has too asks a person, hears a no, and lets a script go on`() {
     let line = "volume delete -type host \(Self.volume)"
     #expect(agent.run(line, typed: "n", isOutputPiped: true) == 1 && agent.writes.isEmpty)

@@ -92,6 +92,7 @@ enum VolumeDataCommands {
       count(.keepDaily, usual.keepDaily, "Keep the last snapshot of this many days."),
       count(.keepWeekly, usual.keepWeekly, "Keep the last snapshot of this many weeks."),
       Option(.detach, help: "Do not wait for the first backups."),
+      Option(.yes, help: "Do not ask before keeping fewer snapshots."),
     ]
   }
 
@@ -189,6 +190,10 @@ enum VolumeDataCommands {
       body[field] = .integer(flags.duration(flag).nanoseconds)
     }
     for (flag, field) in counts where flags.isGiven(flag) { body[field] = .integer(Int64(flags.integer(flag))) }
+    let former = try changes.list().repository
+    let lowered = counts.filter { flags.isGiven($0) && Int64(flags.integer($0)) < former.json.integer($1.rawValue) }
+    let warnings = lowered.map { "With a lower -\($0.0.rawValue), the next backups delete older snapshots for good." }
+    guard ImpactWarnings(changes.client, call).confirm({ _ throws(ClientError) in warnings }) else { return 1 }
     _ = try changes.client.put(VolumeChanges.path, [], body)
     if try changes.list().isReadOnly, try changes.surveyedList().isReadOnly {
       return call.fail("The settings are stored, but backups are \(readOnly)")
