@@ -51,7 +51,8 @@ import Testing
     try story.wait("they know only each other", within: .minutes(1)) {
       own.allSatisfy { names($0, alive: false) == ["s0.global", "s1.global", "s2.global"] }
     }
-    try story.wait("to the other region they are gone", within: .minutes(5)) { names(foreign) == ["d0.dev"] }
+    // The last to restart relays pings until the other region picks it for an exchange, once a minute and by chance.
+    try story.wait("to the other region they are gone", within: .minutes(15)) { names(foreign) == ["d0.dev"] }
     story.run(.minutes(2))
     #expect(names(foreign) == ["d0.dev"])
     #expect(own.allSatisfy { names($0).count == 3 })

@@ -241,7 +241,7 @@ struct ServerRepair {
     }
     let metadata = SnapshotMetadata(
       index: found.formerIndex.next, term: Term(found.formerTerm.value + 1), configuration: members,
-      configurationIndex: 1, cluster: try found.summary.cluster(afterRecoveryTo: members))
+      configurationIndex: found.formerIndex.next, cluster: try found.summary.cluster(afterRecoveryTo: members))
     let snapshots = try SnapshotStore(directory: directory + "/raft/snapshots")
     var bytes = snapshots.makeSpool()
     var state = found.state

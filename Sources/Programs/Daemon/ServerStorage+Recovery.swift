@@ -62,8 +62,9 @@ extension ServerStorage {
     let state = try replay(restored, through: summary.lastIndex) { state in
       if summary.configuration.voterCount > 1 { state.skipLaunches(until: now) }
     }
+    // With an earlier index for its configuration, a sole survivor would give way to a lost server that returns.
     let metadata = SnapshotMetadata(
-      index: summary.lastIndex, term: summary.lastTerm, configuration: after, configurationIndex: 1,
+      index: summary.lastIndex, term: summary.lastTerm, configuration: after, configurationIndex: summary.lastIndex,
       cluster: cluster)
     let hasLog = restored.region.raft.bounds != nil
     try StartFailure.reporting { () throws(DurableError) in

@@ -100,6 +100,15 @@ def a_founder_leaves_no_majority():
     founder.join(second.token("server"))
     founder.ask("nomad var get later")
 
+    # The recovered server also goes on leading if the other one returns with data that is up to date.
+    founder.await_cluster([founder, second])
+    founder.kill()
+    second.kill()
+    second.run("nomadd operator raft recover -data-dir /var/lib/nomadd -yes")
+    second.start()
+    founder.start()
+    founder.await_cluster([founder, second])
+
 
 @CASES.add
 def a_sticky_disk_returns():

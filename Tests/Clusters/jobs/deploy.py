@@ -310,7 +310,8 @@ def a_build_gets_its_secrets_and_its_base(site):
         path = site.host.root / "built" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
-    site.run("cp -a root ../built/base && cd ../built && nomad deploy")
+    # Debian's command has BuildKit built in, whereas a newer one on this machine may lack buildx.
+    site.run("cp -a root ../built/base && cd ../built && PATH=/run/bin:/usr/bin:$PATH nomad deploy")
     seen = site.host.ask("docker run --rm --network none built-app:1 cat /seen")
     expect(seen.strip(), "hunter2-n tcp://hunter2:1 hunter2 'l'")
     expect(sorted(group["Name"] for group in site.host.api("/v1/job/built")["TaskGroups"]), ["app", "base"])
