@@ -113,7 +113,8 @@ class Site:
     def serves(self, text, name=world.NAME):
         """The build, its secret and its setting."""
         curl = f"curl -fsS -m 9 --noproxy '*' --resolve {name}:443:{self.host.address} https://{name}"
-        eventually(lambda: expect(sandbox.shell(curl).strip(), text), 120, 1)
+        # Until the certificate is issued, curl fails.
+        eventually(lambda: expect(sandbox.shell(f"{curl} || true").strip(), text), 120, 1)
 
     def instances(self, group, status=None):
         return {each["ID"] for each in self.host.api("/v1/job/shop/allocations")
