@@ -193,7 +193,9 @@ def a_staging_site_has_a_password(site):
     site.sees("-u alice:wrong https://staging.example.com", "401")
     again = "cd staging && nomad deploy -name shop-staging -dry-run"
     expect_in(site.host.run(again, 1), "compose.yaml, staging.yaml; name the files")
-    expect_in(site.host.run(f"{again} compose.yaml staging.yaml"), "nothing has changed")
+    # A dry run builds nothing, so only the build is left open.
+    plan = site.host.run(f"{again} compose.yaml staging.yaml")
+    expect([line.split()[0] for line in plan.splitlines()], ["==>", "from", "image"])
 
 
 @FIRST.add
