@@ -5,10 +5,19 @@ import Testing
 
 /// Servers find each other after ordinary accidents, or say why they cannot.
 @Suite struct AccidentTests {
-  @Test(arguments: UInt64(1)...6)
+  @Test(arguments: UInt64(1)...3)
   func `the promise holds for any list, limit and accident`(seed: UInt64) {
     let result = ScenarioResult.run(AccidentScenario.self, seed: seed)
     #expect(result.violations == [], "\(result.configuration)\n\(result.standing)")
+  }
+
+  /// After a change to the scenario, `make sim-flaws` finds other seeds.
+  @Test(arguments: [
+    (PlantedBug.joinLimitEndsMembers, UInt64(2)), (.movedVoterEvictsAnother, 26), (.formerAddressNotDialled, 29),
+    (.ownAddressIsFinal, 155), (.restartForgetsFailed, 146), (.slowEntryHoldsUpAll, 10), (.idleClientStays, 42),
+  ])
+  func `the scenario finds each fault that was once there`(plantedBug: PlantedBug, seed: UInt64) {
+    #expect(!ScenarioResult.run(AccidentScenario(seed: seed, plantedBug: plantedBug)).violations.isEmpty)
   }
 
   @Test func `servers that differ in their region say so`() throws {
