@@ -50,17 +50,24 @@ extension Simulation {
   }
 
   /// Sends a request to `agent`, or else to any server, and demands status 200. Returns the body of the response.
+  ///
+  /// A server never sends a write twice, so one fails if it goes into a connection that an outage has broken. With
+  /// `isRepeatable`, the operator repeats it once after that error.
   @discardableResult
-  func demandSuccess(_ method: String, _ target: String, _ body: [UInt8] = [], at agent: VirtualAgent? = nil) -> [UInt8]
-  {
+  func demandSuccess(
+    _ method: String, _ target: String, _ body: [UInt8] = [], at agent: VirtualAgent? = nil, isRepeatable: Bool = false
+  ) -> [UInt8] {
     let agent = agent ?? draw(from: servers(of: "global"))
     note("\(method) \(target) at \(agent.plan.name)")
     guard let request = request(agent, [(method, target, body)]).first else { return [] }
+    var isLost = false
     demand("\(method) \(target) succeeds", within: .seconds(30)) {
       guard let response = agent.responses[request] else { return "no answer" }
-      return response.status == 200 ? nil : "\(response.status) \(String(decoding: response.body, as: UTF8.self))"
+      let text = String(decoding: response.body, as: UTF8.self)
+      isLost = isRepeatable && text == "rpc error: EOF"
+      return response.status == 200 || isLost ? nil : "\(response.status) \(text)"
     }
-    return agent.responses[request]?.body ?? []
+    return isLost ? demandSuccess(method, target, body, at: agent) : agent.responses[request]?.body ?? []
   }
 
   /// Registers a job with one group. `job` and `group` are further members of their JSON objects, each with a comma
@@ -73,6 +80,6 @@ extension Simulation {
       {"Job": {"ID": "\(id)", "Type": "\(type)", \(job)
         "TaskGroups": [{"Name": "g", \(group) "Tasks": [\(list.joined(separator: ", "))]}]}}
       """
-    demandSuccess("PUT", "/v1/jobs", Array(text.utf8))
+    demandSuccess("PUT", "/v1/jobs", Array(text.utf8), isRepeatable: true)
   }
 }
