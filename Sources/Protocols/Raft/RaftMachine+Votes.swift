@@ -36,7 +36,10 @@ extension RaftMachine {
       if vote == configuration.address, isOurLogAsRecent {
         recordPeerWithoutLeader(candidate, at: now, effects: &effects)
       }
-      return vote == candidate ? grantVote(token) : refuseVote(token)
+      // The vote names an address, which another server may have taken since. That server must not inherit it.
+      let id = request.header.identity?.id ?? ""
+      let isAtItsAddress = !configurationHistory.latest.servers.contains { $0.id == id && $0.address != candidate }
+      return answerVote(vote == candidate && isAtItsAddress && isUpToDate(request.lastIndex, request.lastTerm), token)
     }
     guard isUpToDate(request.lastIndex, request.lastTerm) else {
       recordPeerWithoutLeader(candidate, at: now, effects: &effects)

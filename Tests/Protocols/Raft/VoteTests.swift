@@ -23,6 +23,19 @@ import Testing
     #expect(node.vote(3, for: 3, last: 1, 1)?.granted == true)
   }
 
+  @Test func `a server at another's address does not inherit its vote`() throws {
+    var node = try MachineFixture(voters: 3)
+    #expect(node.vote(2, for: 2, last: 1, 1)?.granted == true)
+    var header = MachineFixture.header(3)
+    header.identity?.address = MachineFixture.address(2)
+    let request = RequestVoteRequest(
+      header: header, term: 2, candidate: MachineFixture.address(2), lastIndex: 1, lastTerm: 1)
+    let reply = node.request(.requestVote(request)) ?? node.sync().last
+    var granted: Bool?
+    if case .requestVote(let response)? = reply?.response { granted = response.granted }
+    #expect(granted == false)
+  }
+
   @Test func `rejects without raising the term while a leader is known`() throws {
     var node = try MachineFixture(voters: 3)
     #expect(node.heartbeat(2)?.success == true)

@@ -7,10 +7,8 @@ extension Simulation {
   /// Adds servers that expect each other and know each other's addresses.
   func addServers(_ count: Int) -> [VirtualAgent] {
     let addresses = (0..<count).map { SocketAddress(AgentPlan.host($0), port: AgentPlan.gossipPort) }
-    return (0..<count).map { number in
-      let plan = AgentPlan.ServerPlan(bootstrapExpect: count, join: addresses)
-      return add(AgentPlan(name: "server-\(number)", host: AgentPlan.host(number), server: plan))
-    }
+    let plan = AgentPlan.ServerPlan(bootstrapExpect: count, join: addresses)
+    return (0..<count).map { add(AgentPlan(name: "server-\($0)", host: AgentPlan.host($0), server: plan)) }
   }
 
   /// Adds a client that knows these servers.
@@ -43,10 +41,7 @@ extension Simulation {
   /// Demands that the leader's state comes to have no `defect`.
   @discardableResult
   func demandOfState(_ what: String, within limit: Interval, _ defect: (StateStore) -> String?) -> Bool {
-    demand(what, within: limit, step: .milliseconds(250)) {
-      guard let state = leaderState else { return "no leader" }
-      return defect(state)
-    }
+    demand(what, within: limit, step: .milliseconds(250)) { leaderState.map(defect) ?? "no leader" }
   }
 
   /// Sends a request to `agent`, or else to any server, and demands status 200. Returns the body of the response.
