@@ -6,9 +6,13 @@ public struct ComposeOutline {
     /// What the reference has become, possibly by its default.
     public let value: String
     public let isSet: Bool
+    /// Whether it is set, but to nothing.
+    public let isBlank: Bool
 
     /// Whether the name says that the value is a password.
     public var isSecret: Bool { SecretNames.isSecret(name, value) }
+    /// Whether it `isBlank` under the name of a password.
+    public var isBlankSecret: Bool { isBlank && SecretNames.isSecret(name) }
   }
 
   /// The project's name.
@@ -43,6 +47,21 @@ public struct ComposeOutline {
       var loader = ComposeLoader(fence)
       return try loader.project(paths, named: name).variables
     }
-    return (all.uses + all.passed).map { Variable(name: $0.name, value: $0.value, isSet: all.values[$0.name] != nil) }
+    return (all.uses + all.passed).map {
+      Variable(name: $0.name, value: $0.value, isSet: all.values[$0.name] != nil, isBlank: all.values[$0.name] == "")
+    }
+  }
+
+  /// By name, what the lines of a file of variables say, for a comparison with another. References stay as they are.
+  public static func assignments(in text: String) -> [String: Variable] {
+    var result: [String: Variable] = [:]
+    for line in text.split(whereSeparator: \.isNewline) {
+      let (key, rest) = String(String(line).trimmed().trimmingPrefix("export ")).cut(at: "=")
+      guard let rest, key.first != "#" else { continue }
+      let value = String(rest[..<(rest.firstRange(of: " #")?.lowerBound ?? rest.endIndex)]).trimmed()
+        .filter { $0 != "\"" && $0 != "'" }
+      result[key.trimmed()] = Variable(name: key.trimmed(), value: value, isSet: true, isBlank: value.isEmpty)
+    }
+    return result
   }
 }

@@ -47,6 +47,9 @@ public struct ComposeRunning {
   public var mounts: [ComposeMount] = []
   /// By label, the source of each volume that any release has made.
   public var sources: [String: String] = [:]
+  /// The files that Git does not have and that another checkout has brought, spelled as sources. Where this checkout
+  /// lacks them, they stay as they run.
+  public var foreignFiles: [String] = []
   /// The values of `-host` that this version was released with. They apply unless others are given.
   public var hosts: [String] = []
   /// By host name, where its requests go.

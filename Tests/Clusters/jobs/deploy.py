@@ -276,6 +276,31 @@ def mounts_stay_what_they_are(site):
 
 
 @RARER.add
+def what_git_lacks_belongs_to_its_checkout(site):
+    def run(folder, command, status=0):
+        return site.run(f"cd ../{folder}; {command}", status)
+
+    site.run("""mkdir -p ../blog/conf; cp -a root Dockerfile ../blog; cd ../blog; git init -q
+        echo 'name: blog
+services: {web: {build: ., command: httpd -f, stop_signal: SIGKILL, restart: always, volumes: ["./conf:/conf:ro"],
+  environment: {MODE: "${MODE:-dev}", API_KEY: "${API_KEY:-change-me}"}}}' >compose.yaml
+        printf '.env\\nconf/local\\n*.override.yaml\\n' >.gitignore; echo shared >conf/shared; echo live >conf/local
+        printf 'MODE=live\\nAPI_KEY=hunter2-k\\n' >.env
+        git add . && git -c user.name=a -c user.email=a@example.com commit -qm first; nomad deploy""")
+    for slip, loss in {
+            "sed s/live/dev/ ../blog/.env >.env": ".env",
+            "echo dev >conf/local": "conf",
+            "echo 'services: {web: {command: httpd -fv}}' >compose.override.yaml": "compose.override.yaml",
+            "export CI=true API_KEY=": "API_KEY",
+    }.items():
+        output = run("blog", f"rm -rf ../his; git clone -q . ../his; cd ../his; {slip}; nomad deploy", 1)
+        expect_in(output, f"add -lose {loss}")
+    run("blog", "sed -i s/live/wrong/ .env; nomad deploy; nomad job revert blog")
+    expect_in(run("his", "nomad deploy"), "conf/local is not here", "nothing has changed")
+    expect(run("his", "nomad job exec blog web sh -c 'echo $MODE; cat /conf/local'"), "live\nlive\n")
+
+
+@RARER.add
 def a_job_file_gets_its_build_and_its_volume(site):
     (site.host.root / "shop/notes.nomad.hcl").write_text(JOB)
     expect_in(site.run("nomad deploy notes.nomad.hcl"), "new build", "default--notes")

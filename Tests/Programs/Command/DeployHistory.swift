@@ -22,13 +22,14 @@ struct ApplicationDesign {
     var mounts: [Mount] = []
   }
 
-  /// The service with the number 0 gets the host name and the secret.
+  /// The service with the number 0 gets the host name, the secret and the setting.
   var services: [Service]
 
   var yaml: String {
     let lines = services.map { service in
       let mounts = service.mounts.map { "'\($0.source):\($0.target)\($0.isReadOnly ? ":ro" : ":nocopy")'" }
-      let front = service.number == 0 ? ", expose: [80], environment: {API_KEY: '${API_KEY}'}" : ""
+      let variables = "{API_KEY: '${API_KEY}', MODE: '${MODE:-dev}'}"
+      let front = service.number == 0 ? ", expose: [80], environment: \(variables)" : ""
       return "  \(service.name): {image: 'i\(service.number)', volumes: [\(mounts.joined(separator: ", "))]\(front)}\n"
     }
     return "services:\n" + lines.joined() + "volumes: {data: {}, pages: {}}\n"
@@ -55,12 +56,19 @@ struct ModelCheckout {
   var repository = "team/shop"
   /// Nil without a `.env`.
   var key: String?
+  /// A setting in `.env` that is no secret.
+  var mode = "live"
   /// The other files that Git ignores.
   var ignored: [String: String] = [:]
+  /// Besides the Compose file.
+  var committed: [String: String] = [:]
+
+  /// In the histories only the owner has a live mode.
+  func hasSet(mode: String) -> Bool { key != nil && place == (mode == "dev" ? "colleague" : "owner") }
 
   func workplace(_ design: ApplicationDesign, parsed: ParsedJobs = ParsedJobs()) -> Workplace {
-    var texts = ignored.merging(["compose.yaml": design.yaml]) { $1 }
-    texts[".env"] = key.map { "API_KEY=\($0)\n" }
+    var texts = ignored.merging(committed) { $1 }.merging(["compose.yaml": design.yaml]) { $1 }
+    texts[".env"] = key.map { "API_KEY=\($0)\nMODE=\(mode)\n" }
     let files = Dictionary(uniqueKeysWithValues: texts.map { ("/shop/" + $0, Array($1.utf8)) })
     @Sendable func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : "/shop/" + path }
     @Sendable func below(_ path: String) -> [String] {
@@ -79,7 +87,7 @@ struct ModelCheckout {
       return job
     }
     workplace.identity = CheckoutIdentity(repository: repository, place: place)
-    workplace.tracked = { _ in ["compose.yaml": true] }
+    workplace.tracked = { _ in committed.mapValues { _ in true }.merging(["compose.yaml": true]) { $1 } }
     return workplace
   }
 }
@@ -133,9 +141,14 @@ struct ModelCluster {
       Version(job: JobView(json: .object(job)), variables: version.variables, design: version.design), at: 0)
   }
 
+  private var tasks: [TaskView] { versions.first?.job.taskGroups.flatMap(\.tasks) ?? [] }
+  var mode: String { tasks.compactMap { $0.env["MODE"]?.string }.first ?? "" }
+  /// The text of `settings.yml`, if it is mounted.
+  var settings: String? { tasks.flatMap(\.templateTexts).first { $0.hasPrefix("a: ") } }
+
   /// The value that the front service gets.
   var key: String? {
-    let reference = versions.first?.job.taskGroups.flatMap(\.tasks).compactMap { $0.env["API_KEY"]?.string }.first
+    let reference = tasks.compactMap { $0.env["API_KEY"]?.string }.first
     return reference.flatMap { secrets[String($0.dropFirst("${secret.job.".count).dropLast())] }
   }
 }
@@ -143,7 +156,7 @@ struct ModelCluster {
 /// An application's life so far. It judges each deploy by the design and the jobs, and never by the plan's losses.
 struct DeployHistory {
   enum Fault: Hashable {
-    case ownerChanged, leftBehind, nameGone, fileGone, secretReplaced, order, notSettled, question
+    case ownerChanged, leftBehind, nameGone, fileGone, secretReplaced, settingReplaced, order, notSettled, question
   }
 
   var cluster = ModelCluster()
@@ -178,15 +191,18 @@ struct DeployHistory {
     for _ in 0..<Int.random(in: 0...2, using: &random) { edit(&random) }
     var hosts = isFirst ? ["\(design.services.first { $0.number == 0 }?.name ?? "")=shop.test"] : nil
     var checkout = owner
-    switch isFirst ? 11 : Int.random(in: 0..<12, using: &random) {
+    switch isFirst ? 15 : Int.random(in: 0..<16, using: &random) {
     case 0, 1, 2: checkout = ModelCheckout(place: "clone-\(events.count)")
-    case 3: checkout = ModelCheckout(place: "colleague", key: "change-me", ignored: ["pages/a.txt": "his"])
-    case 4: checkout = ModelCheckout(place: "colleague", key: cluster.key)
+    case 3: checkout = ModelCheckout(place: "colleague", key: "change-me", mode: "dev", ignored: ["pages/a.txt": "his"])
+    case 4: checkout = ModelCheckout(place: "colleague", key: cluster.key, mode: cluster.mode)
     case 5: hosts = [["shop.test"], ["other.test"], ["shop.test", "other.test"]].randomElement(using: &random)
     case 6: (owner.key, checkout.key) = ("key-\(events.count)", "key-\(events.count)")
+    case 7, 8: (owner.mode, checkout.mode) = ("live-\(events.count)", "live-\(events.count)")
+    case 9: checkout = ModelCheckout(place: "colleague", key: cluster.key, mode: "dev")
+    case 10: checkout = ModelCheckout(place: "colleague", ignored: ["settings.yml": "a: dev\n"])
     default: break
     }
-    events.append("\(checkout.place) deploys with \(checkout.key ?? "no .env"), \(hosts ?? []):\n\(design.yaml)")
+    events.append("\(checkout) deploys with \(hosts ?? []):\n\(design.yaml)")
     let plan = try cluster.plan(design, from: checkout, hosts: hosts)
     var shuffled = design
     shuffled.services.reverse()
@@ -247,6 +263,8 @@ struct DeployHistory {
     if let key = checkout.key, key != cluster.key, setters[cluster.key ?? ""]?.contains(checkout.place) != true {
       return true
     }
+    if checkout.key != nil, checkout.mode != cluster.mode, !checkout.hasSet(mode: cluster.mode) { return true }
+    if let own = checkout.ignored["settings.yml"], let running = cluster.settings, own != running { return true }
     let (old, new) = (running.design.owners, design.owners)
     if old["./data"] != nil, old["./data/uploads"] == nil, new["./data/uploads"] != nil { return true }
     if old.contains(where: { source, owners in
@@ -303,6 +321,7 @@ struct DeployHistory {
     if cluster.key != before.key, setters[before.key ?? ""]?.contains(checkout.place) != true {
       faults.insert(.secretReplaced)
     }
+    if cluster.mode != before.mode, !checkout.hasSet(mode: before.mode) { faults.insert(.settingReplaced) }
   }
 
   /// With or without consent, a volume never stands for a second source.

@@ -38,7 +38,7 @@ import Testing
     #expect(try !cluster(wiki).plan(wiki, from: laptop).isChanged)
   }
 
-  @Test func `a clone keeps an ignored file, and asks about one that a folder lacks`() throws {
+  @Test func `a clone keeps an ignored file, also in a folder, until its owner deletes it`() throws {
     let mounts = [
       Mount(source: "./a.yml", target: "/a.yml"), Mount(source: "./conf", target: "/conf", isReadOnly: true),
     ]
@@ -46,8 +46,76 @@ import Testing
     laptop.ignored = ["a.yml": "{{ x }}\r\n", "conf/one": "1", "conf/two": "2"]
     let cluster = try cluster(design(mounts), from: laptop)
     #expect(try !cluster.plan(design(mounts), from: clone).isChanged)
-    clone.ignored = ["conf/one": "1"]
-    #expect(try cluster.plan(design(mounts), from: clone).losses.map(\.name) == ["web:/conf/two"])
+    clone.committed = ["conf/two": "2"]
+    #expect(try !cluster.plan(design(mounts), from: clone).isChanged)
+    clone.ignored = ["conf/one": "mine"]
+    #expect(try cluster.plan(design(mounts), from: clone).losses.map(\.name) == ["conf"])
+    laptop.ignored["conf/one"] = nil
+    let plan = try cluster.plan(design(mounts), from: laptop)
+    #expect(plan.losses.isEmpty && !plan.application.isSent("./conf/one"))
+  }
+
+  private let override = ["compose.override.yaml": "services: {web: {command: [serve]}}"]
+
+  @Test func `another checkout neither drops nor adds an override that Git lacks`() throws {
+    var (laptop, clone) = (owner, ModelCheckout(place: "clone"))
+    laptop.ignored = override
+    let overridden = try cluster(design([]), from: laptop)
+    #expect(try overridden.plan(design([]), from: clone).losses.map(\.name) == ["compose.override.yaml"])
+    #expect(try overridden.plan(design([]), from: owner).losses.isEmpty)
+    clone.ignored = override
+    #expect(try overridden.plan(design([]), from: clone).losses.isEmpty)
+    #expect(try cluster(design([])).plan(design([]), from: clone).losses.map(\.name) == ["compose.override.yaml"])
+    (clone.ignored, clone.committed) = ([:], override)
+    #expect(try cluster(design([])).plan(design([]), from: clone).losses.isEmpty)
+  }
+
+  @Test func `even its owner does not empty a secret unasked`() throws {
+    let blank = ModelCheckout(place: "owner", key: "")
+    var cluster = try cluster(design([]))
+    let plan = try cluster.plan(design([]), from: blank)
+    #expect(plan.losses.map(\.name) == ["API_KEY"])
+    cluster.apply(plan, of: design([]))
+    #expect(try cluster.plan(design([], []), from: blank).losses.isEmpty)
+  }
+
+  @Test func `the data of a removed job keeps its volumes and its secrets`() throws {
+    let wiki = design([Mount(source: "./pages", target: "/wiki")])
+    var cluster = try cluster(wiki)
+    cluster.versions = []
+    var laptop = owner
+    laptop.ignored = ["pages/a.txt": "local"]
+    let plan = try cluster.plan(wiki, from: laptop)
+    #expect(volumes(of: "web", plan) == ["pages /wiki"] && plan.losses.isEmpty)
+    let colleague = ModelCheckout(place: "colleague", key: "change-me")
+    #expect(try cluster.plan(wiki, from: colleague).losses.map(\.name) == ["API_KEY"])
+  }
+
+  @Test func `a service finds what it has written at the same path`() throws {
+    let data = Mount(source: "data", target: "/data")
+    func losses(_ mounts: Mount...) throws -> [String] {
+      try cluster(design([data])).plan(design(mounts), from: owner).losses.map(\.name)
+    }
+    #expect(try losses(Mount(source: "data", target: "/date")) == ["default--shop-data"])
+    #expect(try losses(data, Mount(source: "pages", target: "/data/pages")) == ["web:/data/pages"])
+    #expect(try losses(data, Mount(source: "pages", target: "/database"), Mount(source: "data", target: "/too")) == [])
+  }
+
+  @Test func `a service without instances serves no name`() throws {
+    var laptop = owner
+    laptop.committed = ["compose.override.yaml": "services: {web: {scale: 0}}"]
+    #expect(try cluster(design([])).plan(design([]), from: laptop).losses.map(\.name) == ["shop.test"])
+  }
+
+  @Test func `the record stays within a variable, however large the files of earlier releases are`() throws {
+    var (cluster, laptop) = (try cluster(design([])), owner)
+    for number in 1...4 {
+      laptop.mode = "\(number)\n#" + String(repeating: "x", count: 20_000)
+      cluster.apply(try cluster.plan(design([]), from: laptop), of: design([]))
+      #expect(cluster.record.values.reduce(0) { $0 + $1.utf8.count } < 64_000)
+    }
+    cluster.add(cluster.versions[1])
+    #expect(try !cluster.plan(design([]), from: ModelCheckout(place: "clone")).isChanged)
   }
 
   @Test func `a version that does not know its origin is taken over as it is`() throws {
@@ -57,7 +125,7 @@ import Testing
     cluster.versions[0].job = JobView(json: try JSONValue(parsing: Array(numbered.utf8)))
     cluster.versions[0].variables = ""
     cluster.record = cluster.record.filter { item in
-      !["source:", "owners:", "origin"].contains { item.key.hasPrefix($0) }
+      !["source:", "owners:", "origin", "inputs"].contains { item.key.hasPrefix($0) }
     }
     // This is what a revert after a wrong -host has left.
     cluster.record["hosts"] = "wrong.test"

@@ -55,6 +55,7 @@ import Testing
       case .followsOrderOfFile: .order
       case .renewsSecrets: .notSettled
       case .forgetsSources: .question
+      case .overlooksClaims, .keepsLatestInputs: .settingReplaced
       }
     #expect(try explore(count: 2000, bug: bug) { $0.faults.contains(fault) }.faulty != nil)
   }

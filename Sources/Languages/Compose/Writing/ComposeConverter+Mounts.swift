@@ -10,8 +10,15 @@ extension ComposeConverter {
     var isSecret = false
     /// Its name under the file's `secrets` or `configs`.
     var name: String?
-    /// The running version's template, if this machine lacks the file.
+    /// The running version's template, if this machine lacks the file or has the same.
     var kept: ComposeMount.File?
+  }
+
+  /// A running file of the mount that has the `path` on this machine.
+  private func kept(_ file: ComposeMount.File, in path: String) -> MountedFile {
+    MountedFile(
+      path: path + file.suffix, text: file.text, isExecutable: file.isExecutable, isSecret: file.secret != nil,
+      name: file.secret, kept: file)
   }
 
   /// What becomes of a path of the host.
@@ -186,11 +193,12 @@ extension ComposeConverter {
     switch fate {
     case .leftOut(let text): note(text, at: value)
     case .files(let files):
-      if files[0].kept != nil {
-        note("\(shown) is not here, so that of the running version is used.", at: value)
-      } else if host.entry(path) != .missing {
-        try (value["source"] ?? value).requireLocalChoice(of: "a file")
+      let isLacking = keptFiles(for: path, entry.source, at: entry.target, of: service) != nil
+      let lacking = isLacking ? [path] : files.filter { $0.kept != nil }.compactMap(\.path).filter(isMissing)
+      for path in lacking {
+        note("\(host.relative(path)) is not here, so that of the running version is used.", at: value)
       }
+      if !isLacking, !isMissing(path) { try (value["source"] ?? value).requireLocalChoice(of: "a file") }
       if !entry.isReadOnly {
         note("This is sent with the job, so what the container changes in it is lost.", at: value)
       }
@@ -226,7 +234,9 @@ extension ComposeConverter {
     let found = host.entry(path)
     let isData = Self.seemsData(path, at: target) && (!entry.isReadOnly || found == .missing || isNested)
     let isFolder = if case .folder = found { true } else { false }
-    if !isFolder || (entry.isOwn && !isData), let files = files(at: path), !files.isEmpty { return .files(files) }
+    if !isFolder || (entry.isOwn && !isData), let files = files(at: path), !files.isEmpty {
+      return .files(addingForeignFiles(to: files, at: path, entry.source))
+    }
     let hasExtension = path.lastComponent.dropLast(2).contains(".") && target.lastComponent.contains(".")
     if case .file = found {
       return .leftOut(note: "\(shown) is left out: it is no text of at most 1 MiB. Put it in the image or a volume.")
@@ -247,12 +257,28 @@ extension ComposeConverter {
     guard let mount = here ?? sent.first(where: { $0.source == source }), host.substitute(for: path) == nil,
       host.entry(path) == .missing || files(at: path)?.isEmpty == true
     else { return nil }
-    return mount.files.map {
-      MountedFile(
-        path: path + $0.suffix, text: $0.text, isExecutable: $0.isExecutable, isSecret: $0.secret != nil,
-        name: $0.secret, kept: $0)
-    }
+    return mount.files.map { kept($0, in: path) }
   }
+
+  /// Adds the `ComposeRunning.foreignFiles` that a folder lacks here. The files that have not changed keep their order
+  /// and form, so that the job does.
+  private func addingForeignFiles(to files: [MountedFile], at path: String, _ source: String) -> [MountedFile] {
+    guard let running = host.running,
+      let mount = running.mounts.first(where: { $0.source == source && $0.label == nil })
+    else { return files }
+    let lacking = mount.files.filter {
+      running.foreignFiles.contains(source + $0.suffix) && isMissing(path + $0.suffix)
+    }
+    guard !lacking.isEmpty else { return files }
+    let known = mount.files.compactMap { old -> MountedFile? in
+      let own = files.first { $0.path == path + old.suffix }
+      let isSame = own?.text == old.text && own?.isExecutable == old.isExecutable
+      return isSame || lacking.contains(old) ? kept(old, in: path) : own
+    }
+    return known + files.filter { own in !known.contains { $0.path == own.path } }
+  }
+
+  private func isMissing(_ path: String) -> Bool { host.entry(path) == .missing }
 
   private static func belongsToSystem(_ path: String) -> Bool {
     path.isOne(of: "/ /etc /etc/localtime /etc/timezone /etc/passwd /etc/group /etc/hosts /etc/machine-id /var/log")

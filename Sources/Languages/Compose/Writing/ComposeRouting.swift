@@ -58,7 +58,10 @@ struct ComposeRouting {
     let (head, tail) = option.cut(at: "=")
     let name = try Self.hostName(tail ?? head, at: nil)
     let target = tail == nil ? nil : head.cut(at: ":")
-    let named = services.filter { target == nil ? !$0.isStep && $0.count > 0 : $0.name == target?.head }
+    let named = services.filter { service in
+      let canServe = !service.isStep && (service.count > 0 || service.name == running?.routes[name]?.service)
+      return target.map { $0.head == service.name } ?? canServe
+    }
     guard !named.isEmpty else {
       let all = services.map(\.name).joined(separator: ", ")
       throw ComposeError("-host \(option) names no service. There are: \(all).", at: nil)

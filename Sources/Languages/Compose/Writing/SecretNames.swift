@@ -49,7 +49,7 @@ enum SecretNames {
     return last.isOne(of: credentials) && !first.isOne(of: owners)
   }
 
-  private static func isSecret(_ name: String) -> Bool {
+  static func isSecret(_ name: String) -> Bool {
     let parts = name.nameParts
     guard let last = parts.last else { return false }
     // Whoever knows the address of a webhook may use it.

@@ -15,6 +15,9 @@ struct Workplace {
   var isPipeline = false
   /// Those of the given paths in the checkout that Git has, each with whether it is unmodified. Nil outside Git.
   var tracked: ([String]) throws -> [String: Bool]? = { _ in nil }
+
+  /// The name under which it owns files; see `FileClaims`.
+  var claimant: String { isPipeline ? "pipeline" : identity.place }
 }
 
 extension JobFileSystem {
@@ -38,6 +41,10 @@ struct Application {
   var secrets = ApplicationSecrets()
   /// The secrets that this checkout would replace or drop, although another has set them.
   private(set) var foreignSecrets: [String] = []
+  /// The secret variables that had a value, and are empty here.
+  private(set) var blankedSecrets: [String] = []
+  /// See `FileClaims`.
+  private(set) var lostFiles: [DeployLoss] = []
   /// The mounts of a Compose file.
   private(set) var mounts: [ComposeMount] = []
   /// The texts for `volume create`, each with a name for messages.
@@ -66,7 +73,7 @@ struct Application {
     if !identity.repository.isEmpty { origin.identity.repository = identity.repository }
     if !identity.firstCommit.isEmpty { origin.identity.firstCommit = identity.firstCommit }
     inputs.repository = origin.identity.repository
-    if !isSame { (inputs.privateFiles, inputs.variables) = ([:], []) }
+    inputs.uncommitted = isSame ? running.privateInputs : PrivateInputs()
   }
 
   /// A job file from `job init -from` names each secret's first item, which a release may have superseded.
@@ -90,13 +97,15 @@ struct Application {
     isCompose = true
     let disk = workplace.host
     func key(_ path: String) -> String { String(path.trimmingPrefix(disk.directory + "/")) }
-    let remembered = inputs.privateFiles
+    let former = inputs.uncommitted
+    let remembered = former.texts
     var (local, recalled): ([String: String], [String: String]) = ([:], [:])
     var host = disk
     // Whoever deploys first, the volumes get names that the namespace's deployers may mount.
     host.namespace = running.namespace
     host.running = running.forCompose
     if hosts != nil || hasSameRepository == false { host.running?.hosts = [] }
+    host.running?.foreignFiles = former.claims.filter { !$1.owners.contains(workplace.claimant) }.map { "./" + $0.key }
     host.read = { path in
       let bytes = disk.read(path)
       local[key(path)] = bytes.map { String(decoding: $0, as: UTF8.self) }
@@ -109,7 +118,7 @@ struct Application {
     let given = paths.isEmpty ? ["."] : paths
     try requireVariables(ComposeOutline.variables(given, name: running.name, on: host), running)
     // So far, only Compose files and files of variables have been read.
-    let variableFiles = Set(local.keys).union(recalled.keys).filter { !$0.hasSuffix(".yaml") && !$0.hasSuffix(".yml") }
+    let variableFiles = Set(local.keys).union(recalled.keys).filter { !$0.isYAML }
 
     let stored = ApplicationSecrets(
       items: running.variable.items, origins: running.record.secretOrigins, owners: running.record.secretOwners,
@@ -126,23 +135,25 @@ struct Application {
     submitted.job = try workplace.parse(conversion.job)
     take(conversion)
     let values = Set(conversion.secrets.map(\.value))
-    inputs.privateFiles = local.merging(recalled) { own, _ in own }
+    let texts = local.merging(recalled) { own, _ in own }
       .filter { variableFiles.contains($0.key) || values.contains($0.value) }
-    rememberedFiles = inputs.privateFiles.keys.filter { local[$0] == nil }.sorted()
+    inputs.uncommitted.texts = texts
+    rememberedFiles = texts.keys.filter { local[$0] == nil }.sorted()
 
     secrets = stored
     for secret in conversion.secrets {
       secrets.choose(secret.name, value: secret.value, isRemembered: isRemembered(secret.value))
     }
     let tracked = try workplace.tracked(local.keys.filter { !$0.hasPrefix("/") }.sorted())
-    let committed = local.filter { tracked?[$0.key] ?? (tracked == nil && inputs.privateFiles[$0.key] == nil) }
+    let committed = local.filter { tracked?[$0.key] ?? (tracked == nil && texts[$0.key] == nil) }
     let own = local.filter { committed[$0.key] == nil }.map(\.value)
     claim(conversion.secrets, own: own, committed: Array(committed.values), workplace, running)
-    for (path, _) in local where !path.hasPrefix("/") && inputs.privateFiles[path] == nil {
-      let isUntracked = tracked.map { $0[path] == nil } ?? running.origin.untracked.contains("./" + path)
-      if isUntracked, isSent("./" + path) { origin.untracked.insert("./" + path) }
-    }
-    origin.untracked.formUnion(running.origin.untracked.filter { local[String($0.dropFirst(2))] == nil && isSent($0) })
+    let untracked = local.keys.filter { !$0.hasPrefix("/") && committed[$0] == nil && tracked?[$0] == nil }
+    let claims = FileClaims(of: self, local: local, own: Set(untracked), after: former, workplace, running)
+    (inputs.uncommitted.claims, lostFiles) = (claims.claims, claims.losses)
+    blankedSecrets = (secrets.dropped + secrets.replaced).isEmpty ? [] : (blankedSecrets + claims.blanked).sorted()
+    inputs.uncommitted = inputs.uncommitted.numbered(among: running.record.recentInputs)
+    origin.inputsNumber = inputs.uncommitted.number
   }
 
   private mutating func take(_ conversion: ComposeConversion) {
@@ -152,10 +163,7 @@ struct Application {
     }
     volumeFiles = conversion.volumes.map { ($0.name, Array($0.specification.utf8)) }
     (inputs.hosts, origin.hosts, mounts) = (conversion.hosts, conversion.hosts, conversion.mounts)
-    for var mount in mounts {
-      mount.label = nil
-      origin.mounts.insert(mount)
-    }
+    origin.mounts = Set(mounts)
   }
 
   /// Whether the job has the file that is spelled as this source.
@@ -180,15 +188,17 @@ struct Application {
     let pipeline = "token:" + ApplicationSecrets.hash(workplace.token).prefix(16)
     let isPipeline = workplace.isPipeline || all.contains { shell.contains($0.value) }
     let names: Set = [workplace.identity.place, isPipeline ? pipeline : "", ApplicationSecrets.everybody]
-    let formerFiles = running.record.inputs.privateFiles.values
+    let formerFiles = running.privateInputs.texts.values
     let blanked = secrets.dropped.filter { item in
       guard let value = secrets.items[item] else { return false }
-      let isInFiles = inputs.privateFiles.values.contains { $0.contains(value) }
+      let isInFiles = inputs.uncommitted.texts.values.contains { $0.contains(value) }
       return formerFiles.contains { $0.contains(value) } && !isInFiles
     }
     // 0.2.0 has not recorded who set a secret, but each version knows the token that released it.
     let hasReleased = running.versions.contains { $0.submittedBy == workplace.token }
-    foreignSecrets = (secrets.replaced + blanked).filter { item in
+    // The data of a job that was removed still has its passwords.
+    let replaced = running.current == nil ? secrets.superseded(in: running.variable.items) : secrets.replaced
+    foreignSecrets = (replaced + blanked).filter { item in
       secrets.owners[item].map(names.isDisjoint) ?? !hasReleased
     }.map(ApplicationSecrets.secret)
     for secret in all {
@@ -210,10 +220,11 @@ struct Application {
 
   /// Refuses to blank a setting, or to give a secret its default, because this shell lacks a variable.
   private mutating func requireVariables(_ all: [ComposeOutline.Variable], _ running: RunningApplication) throws {
+    let former = inputs.uncommitted.variables
     let lost = all.filter { one in
       guard !one.isSet else { return false }
       guard running.record.variable.exists else { return one.value.isEmpty && running.variable.items[one.name] != nil }
-      return inputs.variables.contains(one.name) && (one.value.isEmpty || one.isSecret)
+      return former.contains(one.name) && (one.value.isEmpty || one.isSecret)
     }
     if let first = lost.first {
       let names = Set(lost.map(\.name)).sorted().joined(separator: ", ")
@@ -221,6 +232,7 @@ struct Application {
         text: "the last release had \(names), which is not set here; set it in .env, or write \(first.name)= to drop it"
       )
     }
-    inputs.variables = Set(all.filter(\.isSet).map(\.name)).sorted()
+    blankedSecrets = all.filter { $0.isBlankSecret && former.contains($0.name) }.map(\.name)
+    inputs.uncommitted.variables = Set(all.filter { $0.isSet && !$0.isBlank }.map(\.name)).sorted()
   }
 }

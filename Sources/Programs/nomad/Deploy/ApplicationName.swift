@@ -20,9 +20,8 @@ enum ApplicationName {
     for twin in jobs.sorted(by: { $0.createIndex < $1.createIndex }) {
       let groups = Set(twin.jobSummary.summary.map(\.name))
       let isAlike = groups.intersection(outline.services).count * 2 > max(groups.count, outline.services.count)
-      guard
-        try isAlike || (!repository.isEmpty && ApplicationRecord(of: twin.id, client).inputs.repository == repository)
-      else { continue }
+      let other = try repository.isEmpty ? "" : ApplicationRecord(of: twin.id, client).inputs.repository
+      guard other.isEmpty ? isAlike : other == repository else { continue }
       throw ClientError(
         text: "this may be \(twin.id) in a folder of another name; if so, use -name \(twin.id), and for a new "
           + "application -name \(name). A line 'name:' in the file settles it for every checkout")

@@ -48,10 +48,7 @@ struct ApplicationRecord {
     var paths: [String] = []
     /// The values of `-host`. This and `repository` count only for a version without a `ReleaseOrigin`.
     var hosts: [String] = []
-    /// The texts of the files that are not usually committed, such as `.env`, by their paths in the checkout.
-    var privateFiles: [String: String] = [:]
-    /// The names of the variables that were set.
-    var variables: [String] = []
+    var uncommitted = PrivateInputs()
     /// See `CheckoutIdentity.repository`.
     var repository = ""
     /// By image.
@@ -61,6 +58,8 @@ struct ApplicationRecord {
   }
 
   var inputs = Inputs()
+  /// Those of the latest releases, to which the job may be reverted. The last ones are dropped if they do not fit.
+  var recentInputs: [PrivateInputs] = []
   /// The names of the volumes that any release has mounted.
   var volumes: [String] = []
   /// For each item of the job's variable, the hash of the value that the files had for it.
@@ -70,11 +69,16 @@ struct ApplicationRecord {
   var secretOwners: [String: Set<String>] = [:]
   /// By label, the source of each volume that any release has mounted, so that no other source gets its data.
   var sources: [String: String] = [:]
-  /// A deploy that leaves the job as it is makes no version. So its `ReleaseOrigin` is here, with the job's index.
+  /// The last deploy's `ReleaseOrigin`, which outlasts the job. A deploy that leaves the job as it is makes no version,
+  /// and so adds the job's index.
   var amendment: (index: Int64, comment: String) = (0, "")
   private(set) var variable: GuardedVariable
 
   private static let prefix = "nomadd-deploy/"
+  /// Below the servers' limit of 64 KiB for a variable.
+  private static let bytesMax = 56 << 10
+  /// As many as a job keeps versions by default.
+  private static let recentInputsMax = 6
 
   init(of job: String, _ client: APIClient) throws {
     // A job's ID may have characters that a path may not.
@@ -91,10 +95,14 @@ struct ApplicationRecord {
     }
     let items = stored.items
     variable = stored
+    // Every deployer can write anything here, and that must not lock the others out.
+    func parsed(_ text: String) -> PrivateInputs { PrivateInputs((try? JSONValue(parsing: Array(text.utf8))) ?? .null) }
+    var latest = parsed(items["inputs", default: ""])
+    (latest.texts, latest.variables) = (map("file:"), lines(items["variables"]))
     inputs = Inputs(
-      paths: lines(items["paths"]), hosts: lines(items["hosts"]), privateFiles: map("file:"),
-      variables: lines(items["variables"]), repository: items["repository", default: ""], digests: map("image:"),
-      notes: lines(items["notes"]))
+      paths: lines(items["paths"]), hosts: lines(items["hosts"]), uncommitted: latest,
+      repository: items["repository", default: ""], digests: map("image:"), notes: lines(items["notes"]))
+    recentInputs = [latest] + map("inputs:").values.map(parsed).sorted { $0.number > $1.number }
     volumes = lines(items["volumes"])
     secretOrigins = map("secret:")
     secretOwners = map("owners:").mapValues { Set(lines($0)) }
@@ -104,20 +112,30 @@ struct ApplicationRecord {
 
   /// The items to store. Those that a later version has added stay as they are.
   var items: [String: String] {
+    // 0.2.0 reads the latest texts and names from items of their own.
+    var latest = inputs.uncommitted
+    (latest.texts, latest.variables) = ([:], [])
     let maps = [
-      "file:": inputs.privateFiles, "image:": inputs.digests, "secret:": secretOrigins, "source:": sources,
-      "owners:": secretOwners.mapValues { $0.sorted().joined(separator: "\n") },
+      "file:": inputs.uncommitted.texts, "image:": inputs.digests, "secret:": secretOrigins, "source:": sources,
+      "owners:": secretOwners.mapValues { $0.sorted().joined(separator: "\n") }, "inputs:": [:],
     ]
     var items = variable.items.filter { item in !maps.keys.contains { item.key.hasPrefix($0) } }
     for (prefix, map) in maps {
       for (key, text) in map { items[prefix + key] = text }
     }
     let lists = [
-      "paths": inputs.paths, "hosts": inputs.hosts, "variables": inputs.variables, "notes": inputs.notes,
+      "paths": inputs.paths, "hosts": inputs.hosts, "variables": inputs.uncommitted.variables, "notes": inputs.notes,
       "volumes": volumes, "repository": [inputs.repository], "origin": [amendment.comment],
-      "origin-index": ["\(amendment.index)"],
+      "origin-index": ["\(amendment.index)"], "inputs": [latest.json.text()],
     ]
-    return items.merging(lists.mapValues { $0.joined(separator: "\n") }) { _, new in new }
+    items.merge(lists.mapValues { $0.joined(separator: "\n") }) { _, new in new }
+    var numbers: Set = [latest.number]
+    for recent in recentInputs where numbers.count < Self.recentInputsMax && numbers.insert(recent.number).inserted {
+      let size = items.reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count }
+      let text = recent.json.text()
+      if size + text.utf8.count < Self.bytesMax { items["inputs:\(recent.number)"] = text }
+    }
+    return items
   }
 
   /// Returns false if somebody else has written the record since it was read.

@@ -85,6 +85,13 @@ struct ApplicationSecrets {
     }
   }
 
+  /// The latest of the `stored` items of each secret that gets a value which none of them has.
+  func superseded(in stored: [String: String]) -> [String] {
+    chosen.filter { stored[$0.value] == nil }.keys.sorted().compactMap { name in
+      generations(of: name).map(\.item).first { stored[$0] != nil }
+    }
+  }
+
   /// Forgets the former generations that are not among the `read` ones.
   mutating func prune(keeping read: Set<String>) {
     for item in origins.keys where !chosen.values.contains(item) && !read.contains(item) {

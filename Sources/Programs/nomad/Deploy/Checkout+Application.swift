@@ -9,7 +9,6 @@ extension Checkout {
 
   /// Nil after printing what is wrong with a job file.
   func read(_ client: APIClient) throws -> Reading? {
-    func isYAML(_ path: String) -> Bool { path.hasSuffix(".yaml") || path.hasSuffix(".yml") }
     let call = invocation
     let jobFiles = names.filter { $0.hasSuffix(".nomad.hcl") || $0.hasSuffix(".nomad") }
     let isChosen = try self.paths.isEmpty && ComposeOutline.hasChosenFiles(on: ComposeCommand.host(for: call))
@@ -19,12 +18,12 @@ extension Checkout {
     if paths.isEmpty, usual == nil {
       throw ClientError(text: "this folder has neither a compose.yaml nor a *.nomad.hcl; name the file to deploy")
     }
-    if paths.allSatisfy(isYAML) {
+    if paths.allSatisfy(\.isYAML) {
       let running = try RunningApplication.read(ApplicationName.find(self, client), withSecrets: true, client)
       if paths.isEmpty { paths = try rememberedPaths(running, usual: usual) }
       if paths.isEmpty, let usual, !jobFiles.isEmpty, !running.record.variable.exists {
         paths = [usual] + jobFiles
-      } else if paths.allSatisfy(isYAML) {
+      } else if paths.allSatisfy(\.isYAML) {
         return (try readCompose(paths, running, client), running, client)
       }
     }
@@ -46,7 +45,7 @@ extension Checkout {
   private func rememberedPaths(_ running: RunningApplication, usual: String?) throws -> [String] {
     let paths = running.record.inputs.paths
     guard !paths.isEmpty, paths.allSatisfy(invocation.system.exists) else { return [] }
-    if usual == ".", paths.allSatisfy({ $0.hasSuffix(".yaml") || $0.hasSuffix(".yml") }) { return [] }
+    if usual == ".", paths.allSatisfy(\.isYAML) { return [] }
     if paths.count == 1, paths[0] == usual || paths[0] == running.name + ".nomad.hcl" { return paths }
     let former = paths.joined(separator: ", ").withoutControls()
     throw ClientError(text: "the last release was made from \(former); name the files that you want to deploy")

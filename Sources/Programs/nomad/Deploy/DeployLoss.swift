@@ -17,9 +17,13 @@ struct DeployLoss: Equatable {
     let comparison = Comparison(application, running)
     var losses = comparison.otherApplication + comparison.names + comparison.volumes + comparison.hiddenFolders
     losses += comparison.files + comparison.imageVolumes(diff)
+    losses += application.blankedSecrets.map {
+      .init(name: $0, text: "the secret \($0), which is empty here, would go")
+    }
     for name in application.foreignSecrets where !running.has(.overlooksSecret) {
       losses.append(.init(name: name, text: "the secret \(name), which another checkout has set, would be replaced"))
     }
+    if diff.type != "None", !running.has(.overlooksClaims) { losses += application.lostFiles }
     var seen: Set<String> = []
     return losses.filter { seen.insert($0.name).inserted }
   }
@@ -71,9 +75,10 @@ private struct Comparison {
   }
 
   var names: [DeployLoss] {
-    guard let old = running.current?.backends, !running.has(.overlooksName) else { return [] }
-    let new = application.job.backends
-    return old.keys.filter { new[$0] == nil }.sorted().map { .init(name: $0, text: "\($0) would no longer be served") }
+    guard let old = running.current?.servedNames, !running.has(.overlooksName) else { return [] }
+    return old.subtracting(application.job.servedNames).sorted().map {
+      .init(name: $0, text: "\($0) would no longer be served")
+    }
   }
 
   private func volume(of mount: ComposeMount, in groups: [TaskGroupView]) -> String? {
@@ -103,26 +108,29 @@ private struct Comparison {
         return DeployLoss(
           name: name, text: "the volume \(name) would pass from \(owners[0].service) to \(now[0].service)")
       }
-      // One of several owners would find something else in its place.
+      // An owner would look for its data in vain, because that has moved, or something else is in its place.
       let displaced = owners.first { owner in
-        !keepers.contains(owner) && mounts.contains { $0.service == owner.service && $0.target == owner.target }
+        let own = now.filter { $0.service == owner.service }.map(\.target)
+        guard !own.contains(owner.target) else { return false }
+        let isMoved = own.contains { target in !users.contains { $0.service == owner.service && $0.target == target } }
+        let isTaken = mounts.contains { $0.service == owner.service && $0.target == owner.target }
+        return isTaken || (isMoved && !owner.isReadOnly)
       }
       return displaced.map { .init(name: name, text: "\($0.service) would no longer have \(name) at \($0.target)") }
     }
   }
 
-  /// A folder that becomes a volume of its own covers what a service has written there.
+  /// A volume that is mounted inside another covers what a service has written there.
   var hiddenFolders: [DeployLoss] {
-    let written = running.mounts.filter { $0.label != nil && !$0.isReadOnly }
-    let known = Set(running.mounts.compactMap(\.label))
-    return application.mounts.compactMap { inner in
-      guard let label = inner.label, !known.contains(label) else { return nil }
-      let outer = application.mounts.first { outer in
-        outer.encloses(inner.source) && written.contains { $0.label == outer.label }
-      }
-      return outer.map {
-        let text = "\(inner.source) would become an empty volume, which hides that part of the volume \($0.source)"
-        return DeployLoss(name: inner.source, text: text)
+    running.mounts.filter { $0.label != nil && !$0.isReadOnly }.flatMap { outer in
+      let heirs = heirs(of: outer.service)
+      let known = running.mounts.filter { $0.service == outer.service }.map(\.target)
+      return mounts.filter { inner in
+        heirs.contains(inner.service) && inner.label != nil && !known.contains(inner.target)
+          && inner.target.hasPrefix(outer.target + "/")
+      }.map {
+        let text = "another volume would hide what \(outer.service) has written to \($0.target)"
+        return DeployLoss(name: "\(outer.service):\($0.target)", text: text)
       }
     }
   }
@@ -130,24 +138,11 @@ private struct Comparison {
   /// The files that a service which goes on would no longer have.
   var files: [DeployLoss] {
     guard application.isCompose else { return [] }
-    let place = application.origin.identity.place
-    return running.mounts.filter { $0.label == nil }.flatMap { old -> [DeployLoss] in
+    return running.mounts.filter { old in
       let heirs = heirs(of: old.service)
-      guard !heirs.isEmpty else { return [] }
       let sent = application.mounts.filter { heirs.contains($0.service) && $0.label == nil }
-      guard sent.contains(where: { $0.target == old.target || $0.source == old.source }) else {
-        return [.init(name: "\(old.service):\(old.target)", text: "\(old.service) would lose its file \(old.target)")]
-      }
-      // A commit may delete a file from a mounted folder. But one that Git never had is only missing here.
-      guard place.isEmpty || place != running.origin.identity.place else { return [] }
-      return old.files.filter { file in
-        running.origin.untracked.contains(old.source + file.suffix) && !file.suffix.isEmpty
-          && !application.isSent(old.source + file.suffix)
-      }.map {
-        let text = "\(old.service) would lose \(old.source + $0.suffix), which is neither in Git nor in this checkout"
-        return DeployLoss(name: "\(old.service):\(old.target + $0.suffix)", text: text)
-      }
-    }
+      return old.label == nil && !heirs.isEmpty && !sent.contains { $0.target == old.target || $0.source == old.source }
+    }.map { .init(name: "\($0.service):\($0.target)", text: "\($0.service) would lose its file \($0.target)") }
   }
 
   /// Such a folder lasts only as long as its allocation.
@@ -157,7 +152,7 @@ private struct Comparison {
         || group.updates.contains { $0.count > 0 && ($0.name.contains("destroy") || $0.name == "canary") }
     }.flatMap { group in
       (running.imageVolumes[group.name] ?? []).sorted().map {
-        let text = "\(group.name) would lose its files in \($0), which is a VOLUME of its image with no volume mounted"
+        let text = "\(group.name) would lose any files in \($0), which is a VOLUME of its image with no volume mounted"
         return DeployLoss(name: "\(group.name):\($0)", text: text)
       }
     }

@@ -103,6 +103,7 @@ struct DeployPlan {
   private func record(_ secrets: ApplicationSecrets?) -> ApplicationRecord {
     var record = running.record
     record.inputs = application.inputs
+    record.recentInputs.insert(contentsOf: [application.inputs.uncommitted, running.privateInputs], at: 0)
     record.volumes = Set(record.volumes + job.hostVolumes).sorted()
     for mount in application.mounts {
       if let label = mount.label { record.sources[label] = mount.source }
@@ -110,8 +111,7 @@ struct DeployPlan {
     if let secrets, application.isCompose {
       (record.secretOrigins, record.secretOwners) = (secrets.origins, secrets.owners)
     }
-    let index = isChanged ? nil : running.current?.jobModifyIndex
-    record.amendment = index.map { ($0, application.origin.comment) } ?? (0, "")
+    record.amendment = (isChanged ? 0 : running.current?.jobModifyIndex ?? 0, application.origin.comment)
     return record
   }
 

@@ -11,10 +11,10 @@ struct ReleaseOrigin: Equatable {
   /// The values of `-host`.
   var hosts: [String] = []
   var identity = CheckoutIdentity()
-  /// Only their services, targets, sources and `isReadOnly`.
+  /// Without their `files`.
   var mounts: Set<ComposeMount> = []
-  /// The mounted files that Git does not have, spelled as sources.
-  var untracked: Set<String> = []
+  /// See `PrivateInputs.number`.
+  var inputsNumber: Int64?
 
   private static let prefix = "# nomad deploy: "
 
@@ -28,10 +28,10 @@ struct ReleaseOrigin: Equatable {
     hosts = json.texts("Hosts")
     identity = CheckoutIdentity(
       repository: json.text("Repository"), firstCommit: json.text("FirstCommit"), place: json.text("Place"))
-    untracked = Set(json.texts("Untracked"))
+    inputsNumber = json["Inputs"]?.integer
     for row in json.rows("Mounts") {
       var mount = ComposeMount(service: row.text("Service"), target: row.text("Target"))
-      (mount.source, mount.isReadOnly) = (row.text("Source"), row.flag("ReadOnly"))
+      (mount.source, mount.isReadOnly, mount.label) = (row.text("Source"), row.flag("ReadOnly"), row["Label"]?.string)
       mounts.insert(mount)
     }
   }
@@ -41,13 +41,13 @@ struct ReleaseOrigin: Equatable {
     let rows = mounts.sorted { ($0.service, $0.target) < ($1.service, $1.target) }.map { mount -> JSONValue in
       [
         "Service": .string(mount.service), "Target": .string(mount.target), "Source": .string(mount.source),
-        "ReadOnly": .bool(mount.isReadOnly),
+        "ReadOnly": .bool(mount.isReadOnly), "Label": mount.label.map(JSONValue.string) ?? .null,
       ]
     }
     let json: JSONValue = [
       "Hosts": JSONValue(texts: hosts), "Repository": .string(identity.repository),
       "FirstCommit": .string(identity.firstCommit), "Place": .string(identity.place), "Mounts": .array(rows),
-      "Untracked": JSONValue(texts: untracked.sorted()),
+      "Inputs": inputsNumber.map(JSONValue.integer) ?? .null,
     ]
     return Self.prefix + json.text() + "\n"
   }

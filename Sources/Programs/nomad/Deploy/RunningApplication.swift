@@ -8,7 +8,7 @@ struct RunningApplication {
   /// Each shows that the test of histories can fail; see `PlantedBugs`.
   enum PlantedBug: CaseIterable {
     case overlooksHandover, overlooksLeftVolume, overlooksName, overlooksSecret, followsOrderOfFile, renewsSecrets
-    case forgetsSources
+    case forgetsSources, overlooksClaims, keepsLatestInputs
   }
 
   let name: String
@@ -30,6 +30,12 @@ struct RunningApplication {
   var hasRun: Bool { versions.contains(where: \.stable) }
   var path: String { "/v1/job/" + name.percentEncoded() }
 
+  /// Those of the current version, or else of the last release.
+  var privateInputs: PrivateInputs {
+    let own = record.recentInputs.first { $0.number == origin.inputsNumber && !has(.keepsLatestInputs) }
+    return own ?? record.inputs.uncommitted
+  }
+
   func has(_ bug: PlantedBug) -> Bool { PlantedBugs.areCompiledIn && plantedBug == bug }
 
   /// `variables` is the text of that name in the current version's submission.
@@ -40,7 +46,8 @@ struct RunningApplication {
     (self.name, self.namespace, self.versions, self.record, self.variable) = (
       name, namespace, versions, record, variable
     )
-    let amendment = record.amendment.index == current?.jobModifyIndex ? record.amendment.comment : ""
+    let isAmended = current.map { $0.jobModifyIndex == record.amendment.index } ?? true
+    let amendment = isAmended ? record.amendment.comment : ""
     origin = ReleaseOrigin(variables: amendment) ?? ReleaseOrigin(variables: variables) ?? inferredOrigin
     mounts = (current?.taskGroups ?? []).flatMap(mounts(of:))
   }
@@ -73,7 +80,7 @@ struct RunningApplication {
     return text[..<end.lowerBound].dropFirst(start.count).split(separator: ", ").map(String.init)
   }
 
-  /// For a version that 0.2.0 has released, or somebody has edited, and for a job that was removed without its data.
+  /// For a version that 0.2.0 has released, or somebody has edited.
   private var inferredOrigin: ReleaseOrigin {
     var origin = ReleaseOrigin()
     origin.hosts = record.inputs.hosts
@@ -94,7 +101,8 @@ struct RunningApplication {
     result.routes = current?.backends ?? [:]
     result.followsOrderOfFile = has(.followsOrderOfFile)
     guard !has(.forgetsSources) else { return result }
-    result.mounts = mounts
+    // A job that was removed has left its volumes.
+    result.mounts = current == nil ? origin.mounts.filter { $0.label != nil }.sorted { $0.source < $1.source } : mounts
     result.sources = record.sources
     for mount in mounts where !mount.source.isEmpty {
       if let label = mount.label { result.sources[label] = mount.source }
@@ -152,6 +160,12 @@ extension JobView {
   /// The tags of each service that asks the ingress for routes.
   var routeTags: [[String]] {
     taskGroups.flatMap { $0.services + $0.tasks.flatMap(\.services) }.map(\.tags).filter(TraefikTags.asksForRoutes)
+  }
+
+  /// The host names that some instance serves.
+  var servedNames: Set<String> {
+    let services = taskGroups.filter { $0.count != 0 }.flatMap { $0.services + $0.tasks.flatMap(\.services) }
+    return Set(services.flatMap { TraefikTags.hostNames(in: $0.tags) }.map { $0.lowercased() })
   }
 
   /// By host name, the first group that serves it, and the container's port.
