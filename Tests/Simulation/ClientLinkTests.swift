@@ -175,6 +175,23 @@ import Workload
     try story.wait("its own cluster") { client.client?.status.isRegistered == true }
   }
 
+  @Test func `of the clients of a wiped server, only one without tasks follows by itself`() throws {
+    let (story, busy, other) = try twoClusters()
+    let server = story.servers[0]
+    story.simulation.crash(other)
+    let plan = AgentPlan.ClientPlan(servers: [server.plan.rpcAddress])
+    let idle = story.simulation.add(AgentPlan(name: "idle", host: AgentPlan.host(101), client: plan))
+    story.simulation.start(idle)
+    try story.wait("the second node") { server.server?.state.nodeCount == 2 }
+    story.simulation.crash(server)
+    story.simulation.wipe(server)
+    story.simulation.start(server)
+    story.run(.minutes(12))
+    #expect(busy.taskCount == 1 && server.server?.state.nodeCount == 1)
+    #expect(try story.request(busy, "PUT", "/v1/agent/servers?address=\(server.plan.rpcAddress)").status == 200)
+    try story.wait("the operator's move") { server.server?.state.nodeCount == 2 }
+  }
+
   @Test func `an operator moves a client, but not while its cluster has tasks on it`() throws {
     let (story, client, other) = try twoClusters()
     let move = "/v1/agent/servers?address=\(other.plan.rpcAddress)"

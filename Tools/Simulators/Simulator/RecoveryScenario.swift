@@ -43,7 +43,7 @@ public final class RecoveryScenario: Scenario {
     guard let backup = snapshotRequest("GET") else { return }
     changeJobs()
     if disaster != .restore { wipeServers() }
-    if disaster != .wipe { restore(backup, disturbsNoTask: disaster == .wipeAndRestore) }
+    if disaster == .wipe { moveClients() } else { restore(backup, disturbsNoTask: disaster == .wipeAndRestore) }
     jobs.forgetChanges()
     for client in clients where simulation.random.chance(0.3) {
       simulation.crash(client, simulation.random.chance(0.5) ? .kill : .power)
@@ -71,6 +71,18 @@ public final class RecoveryScenario: Scenario {
     simulation.checker.forgetHistory()
     for server in servers { simulation.start(server) }
     simulation.demand("a new region", within: .seconds(30)) { simulation.defect(of: "global") }
+  }
+
+  /// A client with tasks waits for the operator, however long that takes.
+  private func moveClients() {
+    let tasks = clients.map(\.tasks)
+    simulation.run(until: simulation.now + simulation.random.interval(.zero, Self.jobTime))
+    if !zip(tasks, clients).allSatisfy({ $0.isSubset(of: $1.tasks) }) {
+      simulation.checker.violation("a client has left its cluster by itself, and stopped a task")
+    }
+    for client in clients {
+      simulation.demandSuccess("PUT", "/v1/agent/servers?address=\(servers[0].plan.rpcAddress)", at: client)
+    }
   }
 
   private func restore(_ backup: [UInt8], disturbsNoTask: Bool) {

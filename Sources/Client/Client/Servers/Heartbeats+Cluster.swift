@@ -3,9 +3,9 @@ import RPC
 import Wire
 
 /// A client belongs to one cluster. Another cluster would tell it to stop every task, so reaching it through a wrong
-/// address does not move the client. It moves when the operator names other servers, or when the other cluster has
-/// taken the place of its own, as after all servers were wiped. A client without tasks has nothing to lose, and also
-/// moves when its own cluster is silent and its whole configuration leads to the other.
+/// address does not move the client. It moves when the operator names other servers. A client without tasks has nothing
+/// to lose. It also moves when the other cluster has taken the place of its own, as after all servers were wiped, and
+/// when its own cluster is silent and its whole configuration leads to the other.
 ///
 /// Recovery from a loss of quorum keeps the cluster ID but makes a new Raft cluster ID. If the lost servers start
 /// again, there are two clusters. The client moves to the recovered one when its own is gone, and does not return.
@@ -127,6 +127,8 @@ extension Heartbeats {
       return "it was recovered from this client's cluster"
     }
     if hasNewConfiguredServers { return mayBeAlive ? nil : "the operator named its servers" }
+    // The wiped servers may yet get their snapshot back, and the tasks with it.
+    guard other.cluster == core.persisted.cluster || !core.hasTasks else { return nil }
     var otherServers = other.servers
     if isPredecessor(other, core) {
       // Lost servers that restart still list the recovered server, so it counts only if it follows their leader. The
