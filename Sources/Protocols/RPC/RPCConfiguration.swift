@@ -20,7 +20,9 @@ public struct RPCConfiguration: Hashable, Sendable {
   /// The limit on buffered bytes for all connections together. Above it, the address that holds most loses its largest
   /// connection.
   public var totalBufferedBytesMax = 512 << 20
-  /// Time for a message to arrive completely after its first byte.
+  /// The limit on `YamuxSession.windowGrowth` for all connections together.
+  public var totalWindowGrowthMax = 128 << 20
+  /// Time for each 16 KiB of a message to arrive, after its first byte.
   public var messageTimeout = Interval.seconds(30)
   /// Time for a peer that opens a streaming RPC to name the method.
   public var streamHeaderTimeout = Interval.seconds(10)
@@ -46,4 +48,13 @@ public struct RPCConfiguration: Hashable, Sendable {
   public var tls: RPCSecurity?
 
   public init() {}
+
+  /// A complete message is read several times in one turn of the loop. Only servers have reason to send the largest
+  /// ones, which are plans and lists.
+  func messageLimits(from peer: TLSPeer?) -> (bytes: Int, values: Int) {
+    guard tls?.verifiesNames == true, let identity = peer?.identity, identity.region(as: .server) == nil else {
+      return (messageBytesMax, .max)
+    }
+    return (min(messageBytesMax, 24 << 20), 3_000_000)
+  }
 }

@@ -47,6 +47,8 @@ struct RPCConnection: Sendable {
   /// This connection's share of `RPCMachine.totalBufferedBytes`: `buffered`, plus the bytes waiting for the peer's
   /// windows.
   var accountedBytes = 0
+  /// This connection's share of `RPCMachine.totalWindowGrowth`.
+  var accountedGrowth = 0
   var lastUsed: Instant
   var handshakeDeadline: Instant?
   /// The earliest deadline of its streams, or an earlier time.

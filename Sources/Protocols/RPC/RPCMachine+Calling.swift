@@ -160,7 +160,7 @@ extension RPCMachine {
     flush(&effects)
   }
 
-  mutating func parseResponse(_ stream: Int, _ bytes: RawSpan) -> Parsed {
+  mutating func parseResponse(_ stream: Int, _ bytes: RawSpan) -> ParsedMessage {
     var reader = MessagePackReader(bytes)
     do throws(WireError) {
       let header = try RPCResponseHeader(&reader)

@@ -7,15 +7,6 @@ extension RPCMachine {
   /// streaming RPC. Equal to Go's accept backlog.
   static let modelessStreamsMax = 256
 
-  /// The result of parsing a message.
-  enum Parsed {
-    case incomplete
-    /// A message was delivered; this many bytes were used.
-    case complete(Int)
-    /// Not a valid message. `hasHeader` is true if the request could be identified, so that it can be answered.
-    case malformed(position: Int, hasHeader: Bool)
-  }
-
   /// Bytes arrived, in chunks of any size. Ignored for a connection that is not ours.
   public mutating func handleReceived(
     _ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects
@@ -175,11 +166,11 @@ extension RPCMachine {
     var buffer: [UInt8] = []
     swap(&buffer, &streams[stream].buffer)
     let start = streams[stream].bufferStart
-    var parsed = Parsed.incomplete
+    var parsed = ParsedMessage.incomplete
     var scanner = streams[stream].scanner ?? MessagePackScanner(values: streams[stream].valuesPerMessage)
     do throws(WireError) {
       let message = buffer.bytes(start..<buffer.count)
-      let limits = messageLimits(on: Int(streams[stream].connection))
+      let limits = configuration.messageLimits(from: connections[Int(streams[stream].connection)].certificate)
       if try scanner.advance(over: message, limit: limits.bytes, valuesMax: limits.values) {
         parsed = parse(stream, message.extracting(0..<scanner.offset))
         if case .incomplete = parsed { parsed = .malformed(position: scanner.offset, hasHeader: false) }
@@ -194,8 +185,12 @@ extension RPCMachine {
       // The rest of the buffer belongs to this message, which may be longer than the window, so the peer must be
       // allowed to continue.
       consume(stream, takeHeld(stream, .max), effects: &effects)
-      if streams[stream].deadline == nil { setDeadline(of: stream, now + configuration.messageTimeout) }
+      if streams[stream].takeProgress() { setDeadline(of: stream, now + configuration.messageTimeout) }
     case .complete(let count):
+      // Large messages come in series, such as the chunks of an image, and the link is free between two of them.
+      if count > YamuxSession.initialWindow {
+        measureRoundTrip(Int(streams[stream].connection), at: now, effects: &effects)
+      }
       drop(count, from: stream)
       consume(stream, takeHeld(stream, count), effects: &effects)
       resumeReading(stream, effects: &effects)
@@ -205,16 +200,7 @@ extension RPCMachine {
     }
   }
 
-  /// A complete message is read several times in one turn of the loop. Only servers have reason to send the largest
-  /// ones, which are plans and lists.
-  private func messageLimits(on slot: Int) -> (bytes: Int, values: Int) {
-    guard configuration.tls?.verifiesNames == true, let identity = connections[slot].certificate?.identity,
-      identity.region(as: .server) == nil
-    else { return (configuration.messageBytesMax, .max) }
-    return (min(configuration.messageBytesMax, 24 << 20), 3_000_000)
-  }
-
-  private mutating func parse(_ stream: Int, _ bytes: RawSpan) -> Parsed {
+  private mutating func parse(_ stream: Int, _ bytes: RawSpan) -> ParsedMessage {
     switch streams[stream].phase {
     case .request: parseRequest(stream, bytes)
     case .calling: parseResponse(stream, bytes)
@@ -224,7 +210,7 @@ extension RPCMachine {
     }
   }
 
-  mutating func parseRequest(_ stream: Int, _ bytes: RawSpan) -> Parsed {
+  mutating func parseRequest(_ stream: Int, _ bytes: RawSpan) -> ParsedMessage {
     var reader = MessagePackReader(bytes)
     let header: RPCRequestHeader
     do throws(WireError) { header = try RPCRequestHeader(&reader) } catch {
@@ -349,9 +335,11 @@ extension RPCMachine {
     let id = streams[stream].id
     let slot = Int(streams[stream].connection)
     guard count > 0, connections[slot].stage == .multiplexed else { return }
+    let spare = configuration.totalWindowGrowthMax - totalWindowGrowth
     writeControlFrames(slot, effects: &effects) { output, connection in
-      connection.session.consume(count, of: id, output: &output)
+      connection.session.consume(count, of: id, spare: spare, output: &output)
     }
+    recountWindows(slot)
   }
 
   /// A plain connection has no windows, so we stop reading from it instead.

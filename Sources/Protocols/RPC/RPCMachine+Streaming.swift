@@ -67,6 +67,7 @@ extension RPCMachine {
     _ stream: Int, named name: String, on slot: Int, at now: Instant, effects: inout Effects
   ) {
     connections[slot].lastUsed = now
+    measureRoundTrip(slot, at: now, effects: &effects)
     var id: UInt32 = 0
     send(slot, effects: &effects) { output, connection in
       id = connection.session.open(tag: stream, output: &output) ?? 0
@@ -82,6 +83,7 @@ extension RPCMachine {
   public mutating func acceptStream(_ handle: StreamHandle, at now: Instant, effects: inout Effects) {
     guard let stream = streams.find(handle.slot), streams[stream].phase == .streamPending else { return }
     streams[stream].phase = .streaming
+    measureRoundTrip(Int(streams[stream].connection), at: now, effects: &effects)
     write(stream, effects: &effects) { StreamingHeader.encodeAnswer(error: "", into: &$0) }
     deliverBufferedBytes(stream, effects: &effects)
     flush(&effects)
@@ -181,7 +183,7 @@ extension RPCMachine {
     if streams[stream].peerFinished { pending.events.append(.streamFinished(handle)) }
   }
 
-  mutating func parseStreamHeader(_ stream: Int, _ bytes: RawSpan) -> Parsed {
+  mutating func parseStreamHeader(_ stream: Int, _ bytes: RawSpan) -> ParsedMessage {
     var reader = MessagePackReader(bytes)
     do throws(WireError) {
       let range = try StreamingHeader.decodeMethod(&reader)
@@ -199,7 +201,7 @@ extension RPCMachine {
     }
   }
 
-  mutating func parseStreamAnswer(_ stream: Int, _ bytes: RawSpan) -> Parsed {
+  mutating func parseStreamAnswer(_ stream: Int, _ bytes: RawSpan) -> ParsedMessage {
     var reader = MessagePackReader(bytes)
     do throws(WireError) {
       let error = try StreamingHeader.decodeAnswer(&reader)

@@ -29,16 +29,13 @@ public struct RPCMachine: Sendable {
   private var accepted: [IPAddress: AddressCount] = [:]
   /// Bytes received and not delivered, or written and not allowed by the peer's window, on all connections.
   private(set) var totalBufferedBytes = 0
+  /// By how much the windows of all streams exceed their first size.
+  public private(set) var totalWindowGrowth = 0
   var nextSequence: UInt64 = 1
   /// Small frames (ACK, window, FIN, ping) of the current connection; they are sent together with its next data.
   var control: [UInt8] = []
   /// The connection that the frames in `control` belong to.
   var controlSlot = -1
-
-  private struct AddressCount: Sendable {
-    var connections = 0
-    var streaming = 0
-  }
 
   static let logModule = "nomad.rpc"
 
@@ -232,6 +229,7 @@ public struct RPCMachine: Sendable {
   mutating func forget(_ slot: Int) {
     let connection = connections[slot]
     totalBufferedBytes -= connection.accountedBytes
+    totalWindowGrowth -= connection.accountedGrowth
     slots[connection.id] = nil
     if connection.isDialer {
       if pool[connection.peer] == slot { pool[connection.peer] = nil }
@@ -248,6 +246,7 @@ public struct RPCMachine: Sendable {
   /// Updates `totalBufferedBytes` after a connection's buffers have changed. While the total exceeds the limit, closes
   /// the largest connection of the host that has the most bytes buffered.
   mutating func recount(_ slot: Int, at now: Instant, effects: inout Effects) {
+    recountWindows(slot)
     let held = connections[slot].buffered + connections[slot].session.pendingCount
     guard held != connections[slot].accountedBytes else { return }
     totalBufferedBytes += held - connections[slot].accountedBytes
@@ -263,6 +262,17 @@ public struct RPCMachine: Sendable {
         ["from": "\(connections[largestConsumer].peer)"], at: now)
       close(largestConsumer, .ended, effects: &effects)
     }
+  }
+
+  mutating func recountWindows(_ slot: Int) {
+    let growth = connections[slot].session.windowGrowth
+    totalWindowGrowth += growth - exchange(&connections[slot].accountedGrowth, with: growth)
+  }
+
+  /// See `YamuxSession.measureRoundTrip`.
+  mutating func measureRoundTrip(_ slot: Int, at now: Instant, effects: inout Effects) {
+    guard connections[slot].stage == .multiplexed else { return }
+    writeControlFrames(slot, effects: &effects) { $1.session.measureRoundTrip(at: now, output: &$0) }
   }
 
   // MARK: Output
@@ -296,6 +306,12 @@ public struct RPCMachine: Sendable {
     effects.outbox.send(connections[controlSlot].id) { $0.append(contentsOf: control) }
     control.removeAll(keepingCapacity: true)
   }
+}
+
+/// The accepted connections from one address.
+private struct AddressCount: Sendable {
+  var connections = 0
+  var streaming = 0
 }
 
 /// The first byte of every connection, unless one of `TLSHandshake` comes before it. In a version 2 session, the first

@@ -52,9 +52,13 @@ struct RPCStream: Sendable {
   var uncreditedBytes = 0
   /// Scan progress in the incomplete message at `bufferStart`.
   var scanner: MessagePackScanner?
-  /// Time by which the incomplete message must be complete, or by which the peer must have ended a stream that we
+  /// Time by which the incomplete message must have advanced, or by which the peer must have ended a stream that we
   /// ended.
   var deadline: Instant?
+  /// How much of the incomplete message had arrived when `deadline` was set.
+  private var bufferedAtDeadline = 0
+  /// A message that does not advance by this much until `deadline` stands still.
+  private static let progressBytesMin = 16 << 10
 
   init(_ phase: Phase, connection: Int, id: UInt32) {
     self.phase = phase
@@ -66,4 +70,21 @@ struct RPCStream: Sendable {
 
   var bufferedCount: Int { buffer.count - bufferStart }
   var isServing: Bool { phase == .serving }
+
+  /// Whether the incomplete message has earned a new `deadline`. The header of a streaming RPC never does.
+  mutating func takeProgress() -> Bool {
+    let hasAdvanced = bufferedCount - bufferedAtDeadline >= Self.progressBytesMin && phase != .streamHeader
+    guard deadline == nil || hasAdvanced else { return false }
+    bufferedAtDeadline = bufferedCount
+    return true
+  }
+}
+
+/// The result of parsing a message.
+enum ParsedMessage {
+  case incomplete
+  /// A message was delivered; this many bytes were used.
+  case complete(Int)
+  /// Not a valid message. `hasHeader` is true if the request could be identified, so that it can be answered.
+  case malformed(position: Int, hasHeader: Bool)
 }

@@ -11,6 +11,9 @@ public struct YamuxSession: Sendable {
   /// Bytes that each side may send on a new stream. Both ends use this value; nothing is negotiated
   /// (docs/internals/protocol/rpc.md, "yamux").
   public static let initialWindow = 262_144
+  /// By how much the windows of one session's streams together may exceed `initialWindow`. It fills a link of
+  /// 1 Gbit/s with a round trip of 100 ms.
+  public static let windowGrowthMax = 16 << 20
   /// Maximum number of our streams that the peer has not acknowledged; the same as in Go.
   public static let unacknowledgedMax = 256
   /// A ping is sent after this long without receiving anything.
@@ -31,6 +34,8 @@ public struct YamuxSession: Sendable {
   /// Bytes of all streams waiting for the peer's windows.
   public private(set) var pendingCount = 0
   private var peerRefusesStreams = false
+  /// By how much the windows of all streams exceed `initialWindow`; see `ReceiveWindow`.
+  public private(set) var windowGrowth = 0
 
   private var partialHeader = InlineArray<12, UInt8>(repeating: 0)
   private var partialCount = 0
@@ -45,6 +50,11 @@ public struct YamuxSession: Sendable {
   private var pingDeadline: Instant?
   private var keepaliveAt: Instant
   private var lastReceived: Instant
+  /// The shortest that `measureRoundTrip` has found.
+  private var roundTrip: Interval?
+  private var measuringSince: Instant?
+  /// The pings of the keepalive count from 0, and would need four thousand years to get here.
+  private static let measuringPingValue = UInt32.max
 
   /// `isDialer` means that our side dialed the connection and therefore uses odd stream IDs.
   public init(isDialer: Bool, streamsMax: Int = 4096, at now: Instant) {
@@ -131,6 +141,8 @@ public struct YamuxSession: Sendable {
     case .ping:
       if header.flags.contains(.synchronize) {
         YamuxHeader(.ping, flags: .acknowledge, length: header.length).encode(into: &output)
+      } else if header.length == Self.measuringPingValue, let start = measuringSince.take() {
+        roundTrip = min(roundTrip ?? now - start, now - start)
       } else if pingDeadline != nil, header.length == pingValue &- 1 {
         pingDeadline = nil
         keepaliveAt = now + Self.keepaliveInterval
@@ -185,8 +197,8 @@ public struct YamuxSession: Sendable {
       finishesAfterPayload = true
     }
     if header.kind == .data {
-      guard Int(header.length) <= streams[index].receiveWindow else { throw fail(.windowOverrun, output: &output) }
-      streams[index].receiveWindow -= Int(header.length)
+      guard Int(header.length) <= streams[index].receiveWindow.open else { throw fail(.windowOverrun, output: &output) }
+      streams[index].receiveWindow.open -= Int(header.length)
       if streams[index].isRemotelyFinished { discardsPayload = true }
     } else if header.length > 0 {
       let before = streams[index].pendingCount
@@ -277,14 +289,24 @@ public struct YamuxSession: Sendable {
     remove(at: index)
   }
 
-  /// Reports that `count` received bytes of a stream were used. Sends a window update once half of the window is used.
-  public mutating func consume(_ count: Int, of stream: UInt32, output: inout [UInt8]) {
-    guard let index = find(stream) else { return }
-    streams[index].consumed += count
-    guard streams[index].consumed >= Self.initialWindow / 2, !streams[index].isRemotelyFinished else { return }
-    YamuxHeader(.windowUpdate, stream: stream, length: UInt32(streams[index].consumed)).encode(into: &output)
-    streams[index].receiveWindow += streams[index].consumed
-    streams[index].consumed = 0
+  /// Reports that `count` received bytes of a stream were used, and lets the peer send more. The stream's window grows
+  /// by at most `spare` bytes.
+  public mutating func consume(_ count: Int, of stream: UInt32, spare: Int = .max, output: inout [UInt8]) {
+    guard let index = find(stream), !streams[index].isRemotelyFinished else { return }
+    let before = streams[index].receiveWindow.growth
+    // A stream that is being consumed also receives, so the last arrival serves as the clock.
+    let granted = streams[index].receiveWindow.consume(
+      count, roundTrip: roundTrip, spare: min(spare, Self.windowGrowthMax - windowGrowth), at: lastReceived)
+    windowGrowth += streams[index].receiveWindow.growth - before
+    if granted > 0 { YamuxHeader(.windowUpdate, stream: stream, length: UInt32(granted)).encode(into: &output) }
+  }
+
+  /// Sends a ping whose answer tells how far windows may grow. Call it when bulk data may follow, but is not yet in the
+  /// answer's way.
+  public mutating func measureRoundTrip(at now: Instant, output: inout [UInt8]) {
+    guard measuringSince == nil else { return }
+    measuringSince = now
+    YamuxHeader(.ping, flags: .synchronize, length: Self.measuringPingValue).encode(into: &output)
   }
 
   // MARK: Keepalive and shutdown
@@ -347,6 +369,7 @@ public struct YamuxSession: Sendable {
   private mutating func remove(at index: Int) {
     if !streams[index].isAcknowledged { unacknowledged -= 1 }
     pendingCount -= streams[index].pendingCount
+    windowGrowth -= streams[index].receiveWindow.growth
     if positions.isEmpty {
       streams.remove(at: index)
     } else {

@@ -6,10 +6,7 @@ struct YamuxStream: Sendable {
   let id: UInt32
   /// A number that the session's user chooses to recognise the stream in events; -1 until it is set.
   var tag: Int32 = -1
-  /// Bytes the peer may still send.
-  var receiveWindow = YamuxSession.initialWindow
-  /// Bytes used by the owner for which no new window was granted yet.
-  var consumed = 0
+  var receiveWindow = ReceiveWindow()
   /// Bytes we may still send.
   var sendWindow = YamuxSession.initialWindow
   var isAcknowledged: Bool
