@@ -12,7 +12,7 @@ public struct FlowSweep: Sendable {
     /// As the caller's socket has them.
     public let source: SocketAddress, destination: SocketAddress
     /// Where the destination was translated to.
-    let target: IPAddress
+    public let target: IPAddress
 
     public init(_ kind: Kind, from source: SocketAddress, to destination: SocketAddress, target: IPAddress) {
       self.kind = kind
@@ -29,11 +29,16 @@ public struct FlowSweep: Sendable {
     case move
     /// Abort the caller's socket too, since one that only waits sends no next packet.
     case reset
+    /// The caller has ended without a word. Abort the socket of this node's task, which may hold locks for it.
+    case release
   }
 
   private let plan: ServicePlan
   private let ended: Set<String>
   private let kept: [String: Set<String>]
+
+  /// The IDs of the nodes that would miss a reset.
+  public var unreached: Set<String> { plan.input.unreached }
 
   /// Nil if no flow can be concerned. `ended` collects what `ServiceDirectory.follow` returns. An address stays
   /// there while a service still lists it, since an allocation can end before its registration does.
@@ -49,14 +54,19 @@ public struct FlowSweep: Sendable {
     if former.routes.allSatisfy(isKept) { return nil }
   }
 
-  /// Flows from other nodes are left to those.
+  /// An established connection is given up before its instance only if the caller has another instance to go to.
   public func verdict(on flow: Flow) -> Verdict {
-    guard plan.input.subnet.contains(flow.source.host), plan.input.network.contains(flow.target) else { return .keep }
+    guard plan.input.subnet.contains(flow.source.host) else {
+      let isOrphan = plan.input.subnet.contains(flow.target) && ended.contains("\(flow.source.host)")
+      return isOrphan && flow.kind == .established ? .release : .keep
+    }
+    guard plan.input.network.contains(flow.target) else { return .keep }
     let (destination, target) = ("\(flow.destination.host)", "\(flow.target)")
     if flow.kind != .established, plan.pool?.contains(destination) == true {
       return kept[destination]?.contains(target) == true ? .keep : .move
     }
-    let isGone = ended.contains(target) || plan.lost.contains { $0.contains(flow.target) }
+    let isLost = plan.lost.contains { $0.contains(flow.target) }
+    let isGone = ended.contains(target) || isLost && !(kept[destination] ?? Set(kept.values.joined())).contains(target)
     return isGone && flow.kind != .datagrams ? .reset : .keep
   }
 }

@@ -66,6 +66,9 @@ public struct ServicePlan: Sendable {
     service.instances.lazy.compactMap { allocations[$0.allocation]?.job }.first ?? service.job
   }
 
+  /// Whether a task that has not ended has the address.
+  public func hasTask(at address: IPAddress) -> Bool { owners["\(address)"] != nil }
+
   /// The part of `owners` that is on this node.
   var callers: [String: JobKey] { owners.filter { IPAddress($0.key).map(input.subnet.contains) == true } }
 
@@ -107,13 +110,13 @@ public struct ServicePlan: Sendable {
       ]
       return gravestFirst.reduce(0) { $0 * 2 + ($1 ? 1 : 0) }
     }
-    let alive = usable.filter { subnets[$0.nodeID].map(lost.contains) != true }
-    let least = alive.map(faults).min()
-    let targets = Set(alive.filter { faults($0) == least }.map(\.address))
+    // An instance on a lost node comes last, but callers who have no other may as well wait for it.
+    let least = usable.map(faults).min()
+    let targets = Set(usable.filter { faults($0) == least }.map(\.address))
     let isInNetwork = !usable.isEmpty || service.instances.allSatisfy(\.isDown)
     let hasAddress = isInNetwork && pool?.contains(service.address) == true
     return Route(
       job: service.job, name: service.name, address: hasAddress ? service.address : nil, targets: targets.sorted(),
-      kept: targets.union(alive.filter { !input.unreached.contains($0.nodeID) }.map(\.address)))
+      kept: targets.union(usable.filter { !input.unreached.contains($0.nodeID) }.map(\.address)))
   }
 }

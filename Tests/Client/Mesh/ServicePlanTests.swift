@@ -168,6 +168,37 @@ private struct Region {
     #expect(try region.verdicts("10.92.3.2") == [.reset, .move])
   }
 
+  @Test func `callers wait for the only instance on a lost node, until there is another`() throws {
+    var region = try Region()
+    region.run("db", at: "10.92.3.2", on: 1)
+    region.follow()
+    region.input.unreached = ["1"]
+    region.shard.hosts[1].isReachable = false
+    #expect(region.follow()?.targets == ["10.92.3.2"])
+    #expect(try region.verdicts("10.92.3.2") == [.keep, .keep])
+    region.run("db", at: "10.92.5.2", on: 2)
+    #expect(region.follow()?.targets == ["10.92.5.2"])
+    #expect(try region.verdicts("10.92.3.2") == [.reset, .move])
+  }
+
+  @Test func `an instance is rid of the connections of a caller that has ended elsewhere`() throws {
+    var region = try Region()
+    for (name, address, node) in [("db", "10.92.1.2", 0), ("web", "10.92.3.2", 1), ("api", "10.92.3.3", 1)] {
+      region.run(name, at: address, on: node)
+    }
+    region.follow()
+    region.shard.allocations.remove(at: 1)
+    region.shard.instances.remove(at: 1)
+    region.follow()
+    let database = try #require(SocketAddress("10.92.1.2:80"))
+    let verdicts = try ["10.92.3.2:999", "10.92.3.3:999"].map {
+      let flow = FlowSweep.Flow(
+        .established, from: try #require(SocketAddress($0)), to: database, target: database.host)
+      return region.sweep?.verdict(on: flow)
+    }
+    #expect(verdicts == [.release, .keep])
+  }
+
   @Test func `the shorter catalog of an older server changes no route`() throws {
     var region = try Region()
     region.run("db", at: "10.92.3.2", on: 1)

@@ -255,8 +255,8 @@ def pools(shop):
     return outputs
 
 
-def await_in(outputs, word):
-    eventually(lambda: [expect_in(each.read_text(), word) for each in outputs], 45)
+def await_in(outputs, word, seconds=45):
+    eventually(lambda: [expect_in(each.read_text(), word) for each in outputs], seconds)
 
 
 @STEPS.add
@@ -274,14 +274,14 @@ def a_connection_lasts_while_its_instance_drains_and_no_longer(shop):
 
 
 @STEPS.add
-def connections_to_a_host_without_power_are_reset(shop):
+def connections_to_a_host_without_power_are_reset_when_it_is_given_up(shop):
     stable, = shop.lookup("db")
     outputs = pools(shop)
     shop.first.run("touch again")
     await_in(outputs, "served")
     shop.second.run("ip link set eth0 down")
-    await_in(outputs, "ConnectionAbortedError")
-    expect_in(shop.first.run(f"{inside('front')} timeout 5 busybox nc {stable} 8000", 1), "refused")
+    await_in(outputs, "ConnectionAbortedError", 120)
+    eventually(lambda: expect_in(shop.first.run(f"{inside('front')} timeout 5 busybox nc {stable} 8000", 1), "refused"))
 
 
 @marks.docker

@@ -20,7 +20,8 @@ final class EchoSocket: Sendable {
     let kind = Int32(SOCK_RAW.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
     let descriptor = socket(AF_INET, kind, Int32(IPPROTO_ICMP))
     self.descriptor = descriptor
-    guard descriptor >= 0, unsafe Self.call(with: address, { unsafe bind(descriptor, $0, $1) }) == 0 else {
+    guard descriptor >= 0, unsafe SocketAddress(address, port: 0).withName({ unsafe bind(descriptor, $0, $1) }) == 0
+    else {
       throw TaskDirectory.failure("open a socket for probes")
     }
     // The replies of a whole round wait in the buffer. If it cannot grow, it still holds those of dozens of nodes.
@@ -34,7 +35,9 @@ final class EchoSocket: Sendable {
   func send(_ echo: TunnelPeers.Echo) {
     let padding = echo.isFull ? PrivateDevice.mtu - Self.ipHeaderBytes - request.count : 0
     let packet = request + [UInt8](repeating: 0, count: padding)
-    _ = unsafe Self.call(with: echo.address) { unsafe sendto(descriptor, packet, packet.count, 0, $0, $1) }
+    _ = unsafe SocketAddress(echo.address, port: 0).withName {
+      unsafe sendto(descriptor, packet, packet.count, 0, $0, $1)
+    }
   }
 
   /// The replies that have arrived since the last call.
@@ -51,13 +54,14 @@ final class EchoSocket: Sendable {
     }
     return replies
   }
+}
 
-  private static func call<Result>(with address: IPAddress, _ body: (UnsafePointer<sockaddr>, socklen_t) -> Result)
-    -> Result
-  {
+extension SocketAddress {
+  /// Passes an IPv4 address as the system's calls take it.
+  func withName<Result>(_ body: (UnsafePointer<sockaddr>, socklen_t) -> Result) -> Result {
     var name = sockaddr_in()
-    name.sin_family = sa_family_t(AF_INET)
-    if case .v4(let value) = address { name.sin_addr.s_addr = value.bigEndian }
+    (name.sin_family, name.sin_port) = (sa_family_t(AF_INET), port.bigEndian)
+    if case .v4(let value) = host { name.sin_addr.s_addr = value.bigEndian }
     var general = unsafe unsafeBitCast(name, to: sockaddr.self)
     return unsafe body(&general, socklen_t(MemoryLayout<sockaddr_in>.size))
   }

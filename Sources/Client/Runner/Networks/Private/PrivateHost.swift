@@ -74,6 +74,13 @@ public struct PrivateHost: Sendable {
 
   // MARK: Devices
 
+  /// A script that hardens the host may have turned it off, which cuts every container off.
+  func enableForwarding() throws(TaskFailure) {
+    let path = HostNetwork.ipForwardPath
+    guard FileBytes.read(path) == "0\n", !FileBytes.overwriteInPlace(path, with: Array("1".utf8)) else { return }
+    throw TaskDirectory.failure("turn net.ipv4.ip_forward on")
+  }
+
   /// Makes the bridge that has the node's address.
   func makeBridge(for subnet: PrivateNetwork.Subnet) throws(TaskFailure) {
     let name = PrivateDevice.groups

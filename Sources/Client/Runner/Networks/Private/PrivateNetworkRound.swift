@@ -79,6 +79,7 @@ struct PrivateNetworkRound: Sendable {
       do throws(TaskFailure) {
         try rules.load(firewall)
         if due.contains(.passes) { rules.pass(host) }
+        if due.contains(.tick) { try host.enableForwarding() }
         if due.contains(.devices) { try host.makeBridge(for: subnet) }
         try services.handleLoaded(checksDevices: due.contains(.devices))
         if let plan = services.loaded { sidecars.follow(plan) }

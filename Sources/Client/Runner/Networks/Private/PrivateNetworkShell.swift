@@ -55,6 +55,8 @@ public final class PrivateNetworkShell {
   private var hasCatalog = false
   private var waiting: [(task: TaskSpecification, resume: (Result<IPAddress?, TaskFailure>) -> Void)] = []
   private var recovered: [TaskSpecification] = []
+  /// The connections that were aborted while their instances' nodes did not answer, by the IDs of those nodes.
+  private var missedResets: [String: [FlowSweep.Flow]] = [:]
   private var tunnel: TunnelRound
   /// Nil until the rules have had their first round, which must come before the tunnel.
   private var tunnelInput: TunnelRound.Input?
@@ -70,6 +72,9 @@ public final class PrivateNetworkShell {
   private static let ticksPerComparison = 6
   /// When a probe's reply is this late, WireGuard is compared at once.
   private static let replyTimeout = Interval.milliseconds(750)
+
+  /// For each node; each takes a socket for a moment.
+  private static let missedResetsMax = 1024
 
   /// Nil without a private network. If the last run had another one, this first removes that, and blocks meanwhile.
   init?(_ settings: RunnerSettings, on loop: Loop) throws(TaskFailure) {
@@ -271,18 +276,43 @@ public final class PrivateNetworkShell {
       names.unreached = unreachedNodes
       serve(names)
     }
+    repeatMissedResets()
     guard let sweep = round.services.sweep.take() else { return }
+    loop.submitWork(in: .host) { [tasks = tasksByAddress] in
+      sweep.perform(tasks: tasks)
+    } completion: { [self] (outcome: (aborted: [FlowSweep.Flow], failure: TaskFailure?)) in
+      guard !isClosed else { return }
+      if let failure = outcome.failure {
+        warn("cannot reset the connections of an instance that is gone: \(failure.text)")
+      }
+      for member in saved.members where sweep.unreached.contains(member.nodeID) {
+        let subnet = round.host.network.subnet(member.subnet)
+        let all =
+          missedResets[member.nodeID, default: []] + outcome.aborted.filter { subnet?.contains($0.target) == true }
+        missedResets[member.nodeID] = all.isEmpty ? nil : all.suffix(Self.missedResetsMax)
+      }
+    }
+  }
+
+  private func repeatMissedResets() {
+    for (node, all) in missedResets where !unreachedNodes.contains(node) {
+      missedResets[node] = nil
+      // An instance that was given up meanwhile is stopped when its node returns.
+      let flows = all.filter { round.services.loaded?.hasTask(at: $0.target) == true }
+      loop.submitWork(in: .host) { [tasks = tasksByAddress] in
+        FlowSweep.repeatResets(of: flows, tasks: tasks)
+      } completion: { (_: Void) in
+      }
+    }
+  }
+
+  private var tasksByAddress: [String: TaskProcesses] {
     let running = Dictionary(tasks().compactMap { id, processes in processes.map { (id.leaseName, $0) } }) { $1 }
-    var sources: [String: TaskProcesses] = [:]
+    var result: [String: TaskProcesses] = [:]
     for (task, identity) in saved.leases.identities where running[task] != nil {
-      sources[identity.address] = running[task]
+      result[identity.address] = running[task]
     }
-    loop.submitWork(in: .host) { [sources] () -> String? in
-      do throws(TaskFailure) { try sweep.perform(tasks: sources) } catch { return error.text }
-      return nil
-    } completion: { [self] (failure: String?) in
-      if let failure, !isClosed { warn("cannot reset the connections to an instance that is gone: \(failure)") }
-    }
+    return result
   }
 
   private func beginTunnelRound(_ checks: NetworkChecks = []) {

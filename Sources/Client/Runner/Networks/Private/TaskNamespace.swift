@@ -57,24 +57,3 @@ struct TaskNamespace {
     do { return try NetworkNamespace.table(name, in: path) } catch { throw TaskFailure(.setup, "\(error)") }
   }
 }
-
-extension FlowSweep {
-  /// Carries out the verdicts. `tasks` has a running task for each address; other sources are the host's. Blocks.
-  func perform(tasks: [String: TaskProcesses]) throws(TaskFailure) {
-    let chosen = Netfilter.flows().filter { verdict(on: $0.flow) != .keep }
-    // Where a socket cannot be aborted, its next packet reaches another instance or none, and that resets it.
-    defer { for entry in chosen { Netfilter.deleteFlow(entry.key) } }
-    let aborted = chosen.map(\.flow).filter { verdict(on: $0) == .reset }
-    var failure: TaskFailure?
-    for (source, flows) in Dictionary(grouping: aborted, by: \.source.host) {
-      let namespace = tasks["\(source)"].flatMap(TaskNamespace.of) ?? TaskNamespace(path: "/proc/self/ns/net")
-      // The kernel limits the size of a filter.
-      for start in stride(from: 0, to: flows.count, by: 200) {
-        let filter = flows[start...].prefix(200).map { "( src \($0.source) and dst \($0.destination) )" }
-        let words = "ss -KtnH state established state syn-sent \(filter.joined(separator: " or "))"
-        do { try namespace.run(words.fields(separatedBy: " ")) } catch { failure = error }
-      }
-    }
-    if let failure { throw failure }
-  }
-}
