@@ -8,6 +8,9 @@ package final class AgentConnection {
   /// The socket, for `poll`. If it is readable, `receive` does not block.
   package let descriptor: Int32
   private let tls: TLSSession?
+  /// Whether the connection has ended since `prepareReuse`, before a byte of the response.
+  private(set) var mayHaveBeenStale = false
+  private var awaitsFirstByte = false
 
   /// Connects, and completes the TLS handshake for an HTTPS address.
   package init(for request: OutgoingRequest) throws(TransportError) {
@@ -38,6 +41,18 @@ package final class AgentConnection {
   /// The peer's certificate in DER, verified or not; `nil` without TLS.
   package var presentedCertificate: [UInt8]? { tls?.presentedCertificate }
 
+  /// Applies a further request's timeouts. False if the other end has closed the connection, or sent anything unasked.
+  func prepareReuse(for request: OutgoingRequest) -> Bool {
+    var event = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+    guard unsafe poll(&event, 1, 0) == 0 else { return false }
+    setReadTimeout(toSeconds: request.timeouts.read ?? 0)
+    // A host that has died is noticed as soon as by a new connection. Other sockets than TCP's refuse the option.
+    var limit = UInt32(clamping: Int(request.timeouts.connect) * 1000)
+    unsafe setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_USER_TIMEOUT, &limit, 4)
+    awaitsFirstByte = true
+    return true
+  }
+
   /// Reads once. Nil at the end of the stream; empty if only a part of a TLS record has come.
   package func receive() throws(TransportError) -> [UInt8]? {
     if case .failed(let failure) = tls?.ending { throw TransportError(failure) }
@@ -45,6 +60,7 @@ package final class AgentConnection {
     var chunk = [UInt8](repeating: 0, count: 64 << 10)
     var count: Int
     repeat { count = unsafe recv(descriptor, &chunk, 64 << 10, 0) } while count < 0 && errno == EINTR
+    mayHaveBeenStale = exchange(&awaitsFirstByte, with: false) && (count == 0 || (count < 0 && errno != EAGAIN))
     guard count >= 0 else {
       if let tls, tls.peer == nil { throw TransportError(errno == EAGAIN ? .timedOut : .hungUp) }
       throw TransportError(text: "read tcp: read: \(systemMessage(errno))")

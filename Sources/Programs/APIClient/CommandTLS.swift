@@ -3,7 +3,7 @@ import Crypto
 import Descriptors
 
 /// The settings from `-ca-cert` and the other TLS flags. They apply to `https://` addresses only.
-package struct CommandTLS {
+package struct CommandTLS: Equatable {
   /// The trusted CAs; `nil` for those of the operating system.
   package var authorities: [Certificate]?
   package var credentials: TLSContext.Credentials?

@@ -74,8 +74,14 @@ package typealias Transport = (OutgoingRequest, (([UInt8]) -> Void)?) throws(Tra
 package func exchangeOverTCP(
   _ request: OutgoingRequest, _ sink: (([UInt8]) -> Void)?
 ) throws(TransportError) -> HTTPResponse {
-  let connection = try AgentConnection(for: request)
-  try connection.send(request.encoded())
+  try transact(request, over: AgentConnection(for: request), keepingOpen: false, sink).response
+}
+
+/// `isOpen` says whether the connection can carry a further request.
+func transact(
+  _ request: OutgoingRequest, over connection: AgentConnection, keepingOpen: Bool, _ sink: (([UInt8]) -> Void)?
+) throws(TransportError) -> (response: HTTPResponse, isOpen: Bool) {
+  try connection.send(request.encoded(connection: keepingOpen ? "keep-alive" : "close"))
   do {
     try request.upload?.forEachChunk { try connection.send($0.copy()) }
   } catch is TransportError {
@@ -87,12 +93,12 @@ package func exchangeOverTCP(
   while true {
     let received = try connection.receive()
     do throws(HTTPClient.Failure) {
-      guard let received else { return try parser.finish() }
+      guard let received else { return (try parser.finish(), false) }
       if received.isEmpty { continue }
       var offset = 0
       if let response = try parser.parse(received.bytes, from: &offset) {
         if let sink, response.status == 200 { sink(response.body) }
-        return response
+        return (response, keepingOpen && parser.keepsAlive && offset == received.count)
       }
       if let sink, let part = parser.takePartialBody() { sink(part) }
     } catch {

@@ -8,6 +8,8 @@ for command in Dispatcher.allCommands where command.run == nil && words.starts(w
 let console = Console(isLive: true, isTerminal: isTerminal(1) && isTerminal(2), input: { readLine() })
 console.isInputTerminal = isTerminal(0)
 console.hasNoWaiting = { isNoWaiting(on: 0) }
+private let start = ContinuousClock.now
+private let connection = KeptConnection { [start] in ContinuousClock.now - start }
 let dispatcher = Dispatcher(
-  commands: Dispatcher.allCommands, console: console, environment: environment, transport: exchangeOverTCP)
+  commands: Dispatcher.allCommands, console: console, environment: environment, transport: connection.send)
 exit(dispatcher.runInChosenCluster(words))

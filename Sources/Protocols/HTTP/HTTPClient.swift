@@ -5,6 +5,8 @@ import Base
 public struct HTTPClient {
   private var parser: HTTPMessageParser
   private var failed = false
+  /// Whether the server keeps the connection open after the last response that `parse` has returned.
+  public private(set) var keepsAlive = false
 
   /// Why the bytes are not a valid response.
   public enum Failure: Error, Hashable, Sendable {
@@ -68,6 +70,7 @@ public struct HTTPClient {
     switch step {
     case .needMore: return nil
     case .complete:
+      keepsAlive = parser.message.keepAlive
       return response(parser.takeMessage())
     case .failed(let error):
       failed = true
