@@ -49,6 +49,8 @@ extension RegionMachine {
 
   /// The answer to `.resolveJoinEntry`, or a part of it.
   public mutating func joinEntryResolved(_ entry: Int, _ answer: AddressLookup, effects: inout Effects) {
+    var answer = answer
+    if configuration.testOverrides.plantedBug == .addressesCountAsMachines { answer.names = [] }
     let directives = joins.loop.resolved(entry: entry, answer, joinSituation, at: now.instant)
     status.isStale = true
     joins.warn(about: answer, &effects.log)
