@@ -286,6 +286,7 @@ def expect_no_collision_with_a_removal(site, artifact):
         for event in (asked, due, removed):
             event.clear()
         site.run("true", agent, **config)
+        image = site.engine.ask("/images/packed:1/json")["Id"]
         wait("the first removal", asked.is_set)
         job = site.start("true", agent, force_pull=is_forced, **config)
         wait("the download", (job.directory / "t/local/image.bin").exists)
@@ -294,7 +295,8 @@ def expect_no_collision_with_a_removal(site, artifact):
         due.set()
         job.end()
         expect(has_collided, False)
-        wait("the second removal", lambda: site.engine.request("/images/packed:1/json")[0] == 404)
+        # The name goes first. An agent that still saw the image would take it for the operator's, and keep it.
+        wait("the second removal", lambda: image not in [each["Id"] for each in site.engine.ask("/images/json")])
     agent.kill()
 
 

@@ -15,11 +15,9 @@ import urllib.parse
 from harness import Refusal, wait
 
 from .engine import credentials, route
-from .node import REMEDY, Node, await_quietly, cases, differences  # noqa: F401 (every part offers `cases`)
+from .node import EXPLANATION, REMEDY, Node, await_quietly, cases, differences  # noqa: F401 (each part offers `cases`)
 
 AT_ONCE = 3
-# An error in `config` is compared by its title, without the explanation that follows.
-EXPLANATION = re.compile(r"(to parse config: \n\t\* [^:]+): .+")
 # What Nomad allows without being asked, and nomadd only with the operator's consent.
 CONSENT = """
     allow_devices = ["*"]

@@ -15,6 +15,8 @@ from .engine import Engine
 NUMBERS = itertools.count(101)
 # nomadd ends a refusal with the setting that would allow it.
 REMEDY = re.compile(r"""; (in \w+, [^;]+ needs [\w.]+ in the client's plugin "\w+"|see [\w.]+ in client\.options)$""")
+# An error in `config` is compared by its title, without the explanation that follows.
+EXPLANATION = re.compile(r"(to parse config: \n\t\* [^:]+): .+")
 
 
 def cases(path):

@@ -11,7 +11,7 @@ import socket
 from harness import wait
 
 from . import known
-from .node import REMEDY, Node, await_quietly, cases, differences
+from .node import EXPLANATION, REMEDY, Node, await_quietly, cases, differences
 
 AT_ONCE = 3
 # What Nomad allows without being asked, and nomadd only with the operator's consent.
@@ -60,10 +60,11 @@ class Player:
         finally:
             node.stop(job)
         if event := case.get("event"):
-            ours = [(each["Type"], REMEDY.sub("", each["Text"]),
+            ours = [(each["Type"], EXPLANATION.sub(r"\1", REMEDY.sub("", each["Text"])),
                      {key: each["Details"].get(key) for key in event.get("details", {})})
                     for each in node.events(node.allocation(job)) if re.search("(?i)fail|Terminated", each["Type"])]
-            found += differences("event", [(event["type"], event["text"], event.get("details", {}))], ours[:1])
+            recorded = event["type"], EXPLANATION.sub(r"\1", event["text"]), event.get("details", {})
+            found += differences("event", [recorded], ours[:1])
         return found
 
     def is_written(self, case, allocation):
