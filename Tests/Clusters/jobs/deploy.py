@@ -161,7 +161,9 @@ def a_broken_release_costs_nothing(site):
 def a_revert_brings_back_the_build_and_its_secret(site):
     expect_in(site.run("nomad job revert shop"), "to version 0")
     site.serves("one hunter2-a store 1 one two")
-    expect_in(site.run("nomad deploy -dry-run -pull"), "upgraded to", "keeps the value of the running version")
+    plan = site.run("nomad deploy -dry-run -pull")
+    expect_in(plan, ".env is not here", "upgraded to")
+    expect("SECRET_KEY" in plan, False)
 
 
 @STEPS.add
