@@ -3,7 +3,6 @@ import contextlib
 import os
 import queue
 import socket
-import subprocess
 import threading
 import time
 
@@ -82,9 +81,10 @@ def test_far_link(options):
     (client.data / "alloc" / allocation / "alloc/data/file").write_bytes(content)
 
     began = time.monotonic()
-    read = subprocess.check_output([nomad, "alloc", "fs", "-address", server.url, allocation, "alloc/data/file"])
+    # The command would go to the client itself.
+    read = server.request(f"/v1/client/fs/cat/{allocation}?path=alloc/data/file", timeout=120)[2]
     seconds = time.monotonic() - began
-    expect(read == content, True)
+    expect((read == content, seconds > FILE_BYTES / BYTES_A_SECOND), (True, True))
     print(f"a file, as a share of plain TCP: {plain_seconds() / seconds:.2f}")
 
     link = FarLink(("127.0.0.9", 4646), ("127.0.0.1", 4646))
