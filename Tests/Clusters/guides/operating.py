@@ -136,8 +136,10 @@ class Site:
 
     def check_out(self, name, text):
         (self.machines[name].root / "shop.nomad.hcl").write_text(text)
-        self.machines[name].run("git init -q && echo '.*' >.gitignore && git add shop.nomad.hcl\n"
-                                "git -c user.name=Ada -c user.email=ada@example.com commit -qm Shop")
+        # Clones of one repository have the same first commit.
+        self.machines[name].run("""git init -q && git config user.name Ada && git config user.email ada@example.com
+            GIT_AUTHOR_DATE=2026-01-01T00:00Z GIT_COMMITTER_DATE=2026-01-01T00:00Z git commit -qm Start --allow-empty
+            echo '.*' >.gitignore && git add shop.nomad.hcl && git commit -qm Shop""")
 
     def instances(self):
         """The running instances of `shop`, in the order of their index."""

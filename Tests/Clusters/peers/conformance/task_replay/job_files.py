@@ -6,6 +6,7 @@ gives for these files.
 """
 import base64
 import http.server
+import itertools
 import json
 import re
 import shutil
@@ -18,6 +19,7 @@ from . import node
 from .engine import spawn
 
 AT_ONCE = 4
+STATIC_PORTS = itertools.count(10000)
 
 
 def cases(path):
@@ -36,15 +38,14 @@ def cases(path):
 def shrink(job, name):
     job.update(ID=name, Region="global", Namespace="default", NodePool="default", Datacenters=["*"], Constraints=None,
                Periodic=None)
-    owners = {}
     for group in job["TaskGroups"]:
         group.update(Count=1, Constraints=None, Volumes=None, Scaling=None, ShutdownDelay=0)
         for network in group["Networks"] or []:
             for port in (network["DynamicPorts"] or []) + (network["ReservedPorts"] or []):
                 port["HostNetwork"] = "default"
-                # Groups with the same static port would need a node each.
-                while port["Value"] and owners.setdefault(port["Value"], group["Name"]) != group["Name"]:
-                    port["Value"] += 1
+                # All groups share one node, on which a job that has just been stopped may still hold its port.
+                if port["Value"]:
+                    port["Value"] = next(STATIC_PORTS)
         for task in group["Tasks"]:
             task.update(Constraints=None, VolumeMounts=None, Artifacts=None, KillTimeout=10**8, ShutdownDelay=0,
                         Lifecycle=None)
