@@ -141,4 +141,6 @@ def test_few_heavy_tests_run_at_once_and_few_beside_one_that_measures():
     expect([turns.fits(each, [heavy] * 4, 8) for each in (light, heavy, measuring)], [True, False, False])
     expect([turns.fits(light, [light] * count, 8) for count in (7, 8)], [True, False])
     expect([turns.fits(light, [measuring] + [light] * count, 8) for count in (2, 3)], [True, False])
+    alone = Item(marks.alone)
+    expect([turns.fits(*each, 8) for each in ((alone, []), (alone, [light]), (light, [alone]))], [True, False, False])
     expect([turns.is_too_late(Item(marks.lasts(minutes)), 60) for minutes in (3, 20)], [False, True])

@@ -4,7 +4,7 @@ import pytest
 from .peers import ENGINES
 
 core, heavy, measures = pytest.mark.core, pytest.mark.heavy, pytest.mark.measures
-docker, lasts, manual = pytest.mark.docker, pytest.mark.lasts, pytest.mark.manual
+alone, docker, lasts, manual = pytest.mark.alone, pytest.mark.docker, pytest.mark.lasts, pytest.mark.manual
 peers, root, rounds = pytest.mark.peers, pytest.mark.root, pytest.mark.rounds
 
 

@@ -47,7 +47,7 @@ def in_order(items, shuffle):
     def rank(item):
         length = minutes(item) if minutes(item) >= LONG_MINUTES else 0
         chance = hashlib.sha256(f"{shuffle} {item.nodeid}".encode()).digest()
-        return not has(item, "measures"), -length, not has(item, "core"), chance
+        return not has(item, "alone"), not has(item, "measures"), -length, not has(item, "core"), chance
 
     return sorted(items, key=rank)
 
@@ -55,6 +55,8 @@ def in_order(items, shuffle):
 def fits(item, running, lanes):
     """Whether the test may start beside those that are running."""
     together = [item, *running]
+    if any(has(each, "alone") for each in together):
+        return not running
     if any(has(each, "measures") for each in together):
         lanes = min(lanes, FEW)
     return len(together) <= lanes and sum(map(is_heavy, together)) <= FEW

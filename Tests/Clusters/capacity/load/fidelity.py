@@ -55,7 +55,8 @@ def set_apart(server):
     os.sched_setaffinity(0, others or [own])
 
 
-@marks.measures
+@marks.alone
+@marks.heavy
 @marks.root
 @marks.lasts(3)
 def test_simulated_clients_cost_what_real_ones_do(options):
