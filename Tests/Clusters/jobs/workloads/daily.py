@@ -347,13 +347,16 @@ def servers_are_rebuilt_from_a_backup(desk):
     backup = f"{desk.servers[0].machine.home}/backup.snap"
     desk.run(QUICK % "" + task(f"echo started; {FOREVER}"))
     [one] = desk.find("running")
+    becomes(lambda: [each["ID"] for each in desk.ask("allocations") if each["ClientStatus"] in ("pending", "running")],
+            [one])
     desk.nomad("operator", "snapshot", "save", backup)
     for server in desk.servers:
         server.kill()
         shutil.rmtree(f"{server.machine.home}/{server.name}")
     for server in desk.servers:
         server.start()
-    becomes(lambda: [node["Status"] for node in desk.ask("nodes")], ["ready"] * len(desk.clients))
+    # The client with the task waits for its own cluster.
+    becomes(lambda: [node["Status"] for node in desk.ask("nodes")], ["ready"] * (len(desk.clients) - 1))
     desk.nomad("operator", "snapshot", "restore", backup)
     desk.nomad("job", "scale", desk.job, "2")
     expect(desk.find("running", 2)[0], one)
