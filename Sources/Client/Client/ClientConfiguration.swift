@@ -17,7 +17,7 @@ public struct ClientConfiguration: Sendable {
   public var introductionToken = ""
   /// The operator's limits on what allocations may do.
   public var rules = AllocationRules()
-  /// Servers given as addresses, in the order to try them.
+  /// Servers given as addresses, in the order to try them. With `isAlsoServer`, the first is the agent's own.
   public var servers: [SocketAddress] = []
   /// Servers given by name, as the operator wrote them; the I/O layer resolves them when needed.
   public var serverNames: [String] = []

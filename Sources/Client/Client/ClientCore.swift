@@ -58,7 +58,8 @@ struct ClientCore: Sendable {
     // The wall time is a placeholder until `ClientMachine` is given the real one.
     clock = Moment(instant: now, wall: WallTime(unixNanoseconds: now.nanoseconds))
     rpc = RPCMachine(configuration: configuration.rpc)
-    servers = ServerList(configuration.servers + persisted.servers)
+    let own = configuration.isAlsoServer ? configuration.servers.first : nil
+    servers = ServerList(configuration.servers + persisted.servers, own: own)
     status = ClientStatistics(
       isRegistered: false, lastHeartbeat: nil, heartbeatPeriod: ClientTiming.heartbeatDefault,
       servers: servers.listed, nodeCount: 0, leaderAddress: "")
@@ -305,7 +306,9 @@ extension ClientMachine {
   }
 
   /// Whether the connection belongs to this state machine.
-  public func owns(_ id: ConnectionID) -> Bool { core.rpc.owns(id) || heartbeats.probes.owns(id) }
+  public func owns(_ id: ConnectionID) -> Bool {
+    core.rpc.owns(id) || heartbeats.probes.owns(id) || heartbeats.distances.owns(id)
+  }
 
   /// True from `beginDrain` or `stopTasks` until `.drained`.
   public var isDraining: Bool { drain != nil }

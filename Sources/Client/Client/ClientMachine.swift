@@ -78,6 +78,7 @@ public struct ClientMachine: Sendable {
   /// A connection that the client requested is open.
   public mutating func handleConnected(_ id: ConnectionID, at now: Instant, effects: inout Effects) {
     if heartbeats.probes.owns(id) { return heartbeats.probes.handleConnected(id, effects: &effects) }
+    if heartbeats.distances.owns(id) { return heartbeats.endDistanceProbe(id, connectedAt: now, &core, &effects) }
     core.rpc.handleConnected(id, at: now, effects: &effects)
     dispatchRPCEvents(at: now, effects: &effects)
   }
@@ -105,6 +106,7 @@ public struct ClientMachine: Sendable {
       heartbeats.probes.handleDisconnected(id, at: now, effects: &effects)
       return heartbeats.logFindings(&core, &effects)
     }
+    if heartbeats.distances.owns(id) { return heartbeats.endDistanceProbe(id, connectedAt: nil, &core, &effects) }
     core.rpc.handleDisconnected(id, end, at: now, effects: &effects)
     dispatchRPCEvents(at: now, effects: &effects)
   }

@@ -13,6 +13,8 @@ public struct ServicePlan: Sendable {
     public var tasks: [TaskLeases.Identity] = []
     /// The IDs of the nodes that do not answer this one.
     public var unreached: Set<String> = []
+    /// The round trip to the nodes that are not next door, by their IDs.
+    public var distances: [String: Interval] = [:]
     /// The ports at which the agent serves tasks, besides DNS.
     public var agentPorts: [Int] = []
     /// Whether the rules see what passes between two tasks on one bridge.
@@ -112,7 +114,10 @@ public struct ServicePlan: Sendable {
     }
     // An instance on a lost node comes last, but callers who have no other may as well wait for it.
     let least = usable.map(faults).min()
-    let targets = Set(usable.filter { faults($0) == least }.map(\.address))
+    let best = usable.filter { faults($0) == least }
+      .map { (address: $0.address, distance: input.distances[$0.nodeID] ?? .zero) }
+    let nearest = best.map(\.distance).min() ?? .zero
+    let targets = Set(best.filter { !Distance.isFar($0.distance, nearest: nearest) }.map(\.address))
     let isInNetwork = !usable.isEmpty || service.instances.allSatisfy(\.isDown)
     let hasAddress = isInNetwork && pool?.contains(service.address) == true
     return Route(

@@ -172,6 +172,31 @@ import Workload
     #expect(world.count(.nodeRegister) == 1)
   }
 
+  @Test(arguments: UInt64(1)...5)
+  func `a client leaves a far server, and returns only while the near ones are gone`(seed: UInt64) {
+    let world = World(World.configuration([3, 1, 2]), seed: seed)
+    let servers = (1...3).map { world.addServer($0, list: [1, 2, 3]) }
+    for server in servers { server.knowsNode = true }
+    servers[2].distance = .milliseconds(100)
+    world.run(.seconds(30))
+    let before = servers[2].count(.nodeUpdateStatus)
+    world.run(.hours(2))
+    #expect(servers[2].count(.nodeUpdateStatus) == before)
+    #expect(servers.prefix(2).allSatisfy { $0.count(.nodeUpdateStatus) > 0 })
+    for number in 1...2 { world.kill(number) }
+    world.run(.seconds(5))
+    #expect(servers[2].count(.nodeUpdateStatus) > before)
+  }
+
+  @Test func `an agent that is a server stays with itself`() {
+    var configuration = World.configuration([2, 1, 3])
+    configuration.isAlsoServer = true
+    let world = World(configuration)
+    for number in 1...3 { world.addServer(number, list: [1, 2, 3]).knowsNode = true }
+    world.run(.hours(2))
+    #expect(world.servers[World.address(2)]?.count(.nodeUpdateStatus) == world.count(.nodeUpdateStatus))
+  }
+
   @Test func `a forwarded request goes to a reachable server`() {
     let world = World(World.configuration([1, 2]))
     world.addServer(1, list: [1, 2])

@@ -160,7 +160,7 @@ final class World {
           after(within, .refused(id, .timedOut))
         } else {
           after(
-            Self.latency,
+            Self.latency + server.distance,
             .connected(Link(client: id, server: server.effects.outbox.makeConnectionID(), address: address)))
         }
       case .send(let id, let range):
@@ -184,7 +184,8 @@ final class World {
         if let link = links.first(where: { $0.server == id && $0.address == server.address }) {
           // In pieces, as a socket delivers them.
           for start in stride(from: range.lowerBound, to: range.upperBound, by: 16 << 10) {
-            after(Self.latency, .toClient(link, Array(outbox.arena[start..<min(start + 16 << 10, range.upperBound)])))
+            let piece = Array(outbox.arena[start..<min(start + 16 << 10, range.upperBound)])
+            after(Self.latency + server.distance, .toClient(link, piece))
           }
         }
       case .close(let id), .abort(let id):
@@ -227,6 +228,8 @@ final class FakeServer {
   /// Dials time out.
   var isUnreachable = false
   var isSilent = false
+  /// The time that a dial and each answer take beyond `World.latency`.
+  var distance = Interval.zero
   /// The region's servers, as listed in answers.
   var list: [Int]
   var ttl = Interval.seconds(10)

@@ -30,6 +30,21 @@ import Workload
     }
   }
 
+  @Test mutating func `a distance is the least of the recent round trips, and does not follow their jitter`() {
+    reach.follow([peers[0]])
+    _ = reach.probe(answered: [])
+    func distance(after milliseconds: [Int64]) -> Interval? {
+      for time in milliseconds { reach.record(.milliseconds(time), to: peers[0]) }
+      return reach.distances[peers[0]]
+    }
+    #expect(distance(after: [900, 300, 1, 80, 90, 200, 70, 60, 50]) == nil)
+    #expect(distance(after: [Int64](repeating: 100, count: 8)) == .milliseconds(100))
+    #expect(distance(after: [Int64](repeating: 115, count: 8) + [90]) == .milliseconds(100))
+    #expect(distance(after: [2]) == .milliseconds(2))
+    reach.follow([])
+    #expect(distance(after: [Int64](repeating: 100, count: 8)) == nil)
+  }
+
   @Test mutating func `hundreds of peers take turns, and none need no timer`() {
     reach.follow(peers)
     var (asked, all) = (Set<IPAddress>(), Set<IPAddress>())

@@ -62,6 +62,19 @@ private struct Region {
 }
 
 @Suite struct ServicePlanTests {
+  @Test func `a far instance gets new connections only if no near one is as healthy, and keeps its own`() throws {
+    var region = try Region()
+    region.run("web", at: "10.92.3.2", on: 1)
+    region.run("web", at: "10.92.5.2", on: 2)
+    region.input.distances = ["1": .milliseconds(80), "2": .milliseconds(100)]
+    #expect(region.follow()?.targets == ["10.92.3.2", "10.92.5.2"])
+    region.input.distances["1"] = nil
+    #expect(region.follow()?.targets == ["10.92.3.2"])
+    #expect(try region.verdicts("10.92.5.2") == [.keep, .keep])
+    region.input.unreached = ["1"]
+    #expect(region.follow()?.targets == ["10.92.5.2"])
+  }
+
   @Test func `a full pool keeps its addresses across a restart, and then gives out those that rest`() throws {
     var region = try Region("10.92.0.0/21")
     for number in 0..<508 { region.run("s\(number)", at: "10.92.3.2", on: 1) }

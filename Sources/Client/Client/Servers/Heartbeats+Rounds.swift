@@ -280,6 +280,7 @@ extension Heartbeats {
         pendingEvents.append(.mayHaveBeenDown)
       }
       lostRegistrations = 0
+      if !hasMoved { measureDistances(after: latency, core, &effects) }
       core.status.lastHeartbeat = core.now
       (core.allocations.lastContact, core.allocations.nextContact) = (
         core.now, core.now + period + ClientTiming.hedgeDelay * 3

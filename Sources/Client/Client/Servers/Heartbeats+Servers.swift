@@ -84,6 +84,25 @@ extension Heartbeats {
     nextRebalance = core.now + pause + effects.random.interval(.zero, pause)
   }
 
+  // MARK: Distances
+
+  /// Probes only after a heartbeat so slow that another server could be much nearer, or while some count as far. So
+  /// the clients of a single site send no probes. Behind NAT, the listed addresses may be those of other hosts.
+  mutating func measureDistances(after latency: Interval, _ core: ClientCore, _ effects: inout Effects) {
+    let servers = core.servers
+    guard latency > Distance.negligible || !servers.far.isEmpty, servers.own == nil, servers.unlistedServer == nil
+    else { return }
+    distances.begin(servers.listed, at: core.now, effects: &effects)
+  }
+
+  mutating func endDistanceProbe(
+    _ id: ConnectionID, connectedAt: Instant?, _ core: inout ClientCore, _ effects: inout Effects
+  ) {
+    guard let far = distances.end(id, connectedAt: connectedAt, effects: &effects) else { return }
+    core.servers.putLast(far)
+    moveToFirstServer(&core, &effects)
+  }
+
   // MARK: Names
 
   /// Asks the I/O layer to resolve the names, at most once a second.

@@ -76,6 +76,7 @@ struct Heartbeats: Sendable {
 
   /// Finds out what listens at server addresses that do not speak RPC, for the error message.
   var probes = PortProbes()
+  var distances = DistanceProbes()
   /// Addresses that the operator has been warned about.
   var warned: Set<SocketAddress> = []
   var hasLoggedIDConflict = false
@@ -148,6 +149,7 @@ struct Heartbeats: Sendable {
     nextRound = nil
     endTrial(failure: "the client is stopping", &core)
     probes.stop(effects: &effects)
+    distances.stop(effects: &effects)
     endRound(&core, &effects)
   }
 }

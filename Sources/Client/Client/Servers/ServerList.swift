@@ -15,8 +15,15 @@ struct ServerList: Hashable, Sendable {
   private var unreachable: Set<SocketAddress> = []
   /// Addresses at which another cluster answers. Only heartbeats go there, and last.
   private(set) var inOtherCluster: Set<SocketAddress> = []
+  /// The server that runs in the same agent.
+  let own: SocketAddress?
+  /// The servers that are much farther than another.
+  private(set) var far: Set<SocketAddress> = []
 
-  init(_ addresses: [SocketAddress]) { listed = Self.unique(addresses) }
+  init(_ addresses: [SocketAddress], own: SocketAddress? = nil) {
+    listed = Self.unique(addresses)
+    self.own = own
+  }
 
   var isEmpty: Bool { addresses.isEmpty }
 
@@ -79,7 +86,18 @@ struct ServerList: Hashable, Sendable {
     listed.insert(listed.remove(at: position), at: 0)
   }
 
-  mutating func shuffle(using random: inout RandomSource) { listed.shuffle(using: &random) }
+  /// Draws an order among the servers that are equally near.
+  mutating func shuffle(using random: inout RandomSource) {
+    listed.shuffle(using: &random)
+    putLast(far)
+  }
+
+  /// Adopts a measurement of the distances.
+  mutating func putLast(_ farServers: Set<SocketAddress>) {
+    far = farServers.intersection(listed)
+    listed = listed.filter { !far.contains($0) } + listed.filter(far.contains)
+    if let own { moveToFront(own) }
+  }
 
   /// Replaces the old addresses of a DNS name with its new ones.
   mutating func replace(_ old: [SocketAddress], with new: [SocketAddress]) {
@@ -93,7 +111,8 @@ struct ServerList: Hashable, Sendable {
     let members = Set(list)
     guard members != Set(listed) else { return false }
     let current = listed.first
-    listed = Self.unique(list).shuffled(using: &random)
+    listed = Self.unique(list)
+    shuffle(using: &random)
     unreachable.formIntersection(members)
     if let current { moveToFront(current) }
     return true

@@ -1,7 +1,7 @@
 """A connection between two hosts ends at both ends or at neither, whichever of them is cut off for a while."""
 import contextlib
 
-from harness import Steps, eventually, expect, expect_in, in_turn, marks
+from harness import Steps, cable, eventually, expect, expect_in, in_turn, marks
 
 from .speed import beside
 from .stable import Shop, await_in, group
@@ -88,7 +88,21 @@ def an_instance_is_rid_of_a_caller_whose_host_has_died(shop):
         eventually(lambda: expect(connections(shop.first, "sick"), []))
 
 
+@STEPS.add
+def callers_prefer_a_near_instance_and_fall_back_on_a_far_one(shop):
+    def versions():
+        return {shop.get("front", "db:8000")[0] for _ in range(20)}
+
+    shop.release(db=group("db", version=2, lines=PATIENT, on="second"))
+    eventually(lambda: expect(versions(), {"1", "2"}), 120)
+    cable.lengthen(shop.second)
+    eventually(lambda: expect(versions(), {"1"}), 120)
+    del shop.groups["spare"]
+    shop.release()
+    eventually(lambda: expect(shop.get("front", "db:8000")[0], "2"))
+
+
 @marks.docker
-@marks.lasts(4)
+@marks.lasts(5)
 def test_outages(package):
     in_turn(STEPS, Shop())

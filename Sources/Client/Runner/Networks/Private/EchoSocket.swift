@@ -2,6 +2,7 @@ import Base
 import Client
 import Glibc
 import Mesh
+import Reactor
 
 /// Sends ICMP echo requests from the node's private address. The peer's kernel answers them, so a stopped agent does
 /// not look like a broken tunnel. Never blocks.
@@ -10,7 +11,9 @@ final class EchoSocket: Sendable {
   private let descriptor: Int32
 
   private static let ipHeaderBytes = 20
-  /// Type, code, checksum, identifier and sequence number. The zeros that follow do not change the checksum.
+  /// The time of sending, and its complement.
+  private static let stampBytes = 8
+  /// Type, code, checksum, identifier and sequence number. The stamp and the zeros that follow add nothing to the sum.
   private let request: [UInt8]
 
   /// Each socket sees all replies, and takes those of its own `series`, which is below 100.
@@ -33,26 +36,42 @@ final class EchoSocket: Sendable {
 
   /// A request that cannot be sent counts as unanswered.
   func send(_ echo: TunnelPeers.Echo) {
-    let padding = echo.isFull ? PrivateDevice.mtu - Self.ipHeaderBytes - request.count : 0
-    let packet = request + [UInt8](repeating: 0, count: padding)
+    let time = UInt32(truncatingIfNeeded: Loop.wallNow().unixNanoseconds / 1000)
+    var packet = request
+    for word in [time, ~time] {
+      for shift in [24, 16, 8, 0] { packet.append(UInt8(truncatingIfNeeded: word >> shift)) }
+    }
+    if echo.isFull { packet += [UInt8](repeating: 0, count: PrivateDevice.mtu - Self.ipHeaderBytes - packet.count) }
     _ = unsafe SocketAddress(echo.address, port: 0).withName {
       unsafe sendto(descriptor, packet, packet.count, 0, $0, $1)
     }
   }
 
-  /// The replies that have arrived since the last call.
-  func takeReplies() -> Set<TunnelPeers.Echo> {
+  /// The replies that have arrived since the last call. `measured` gets the round trip of each.
+  func takeReplies(measured: ((IPAddress, Interval) -> Void)? = nil) -> Set<TunnelPeers.Echo> {
     var replies: Set<TunnelPeers.Echo> = []
-    var head = [UInt8](repeating: 0, count: Self.ipHeaderBytes + request.count)
+    var head = [UInt8](repeating: 0, count: Self.ipHeaderBytes + request.count + Self.stampBytes)
     for _ in 0..<16_384 {
       let count = unsafe recv(descriptor, &head, head.count, Int32(MSG_TRUNC))
       guard count >= 0 else { break }
-      guard count >= head.count, head[Self.ipHeaderBytes] == 0, head.suffix(4) == request.suffix(4),
+      let reply = Array(head.dropFirst(Self.ipHeaderBytes))
+      guard count >= head.count, reply[0] == 0, reply[4..<8] == request[4..<8],
         let source = IPAddress(networkBytes: Array(head[12..<16]))
       else { continue }
       replies.insert(TunnelPeers.Echo(source, isFull: count == PrivateDevice.mtu))
+      guard let measured, let arrival = lastArrival else { continue }
+      let departure = reply[8..<12].reduce(UInt32(0)) { $0 << 8 | UInt32($1) }
+      measured(source, Interval(nanoseconds: Int64(arrival &- departure) * 1000))
     }
     return replies
+  }
+
+  /// When the kernel got the packet that was read last, in microseconds that wrap. It may have waited for a second.
+  private var lastArrival: UInt32? {
+    let request: UInt = 0x8906  // SIOCGSTAMP
+    var time = timeval()
+    guard unsafe withUnsafeMutablePointer(to: &time, { unsafe ioctl(descriptor, request, $0) }) == 0 else { return nil }
+    return UInt32(truncatingIfNeeded: time.tv_sec * 1_000_000 + time.tv_usec)
   }
 }
 

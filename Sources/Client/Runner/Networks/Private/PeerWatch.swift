@@ -9,6 +9,8 @@ final class PeerWatch {
   var changed: () -> Void = {}
   /// The IDs of the nodes that do not answer.
   private(set) var unreached: Set<String> = []
+  /// `PeerReach.distances`, by the IDs of the nodes.
+  private(set) var distances: [String: Interval] = [:]
 
   private let loop: Loop
   private var reach = PeerReach()
@@ -35,13 +37,16 @@ final class PeerWatch {
   func close() { timer?.cancel() }
 
   private func probe() {
-    for peer in reach.probe(answered: Set(socket?.takeReplies().map(\.address) ?? [])) {
+    let replies = socket?.takeReplies { peer, roundTrip in self.reach.record(roundTrip, to: peer) } ?? []
+    for peer in reach.probe(answered: Set(replies.map(\.address))) {
       socket?.send(TunnelPeers.Echo(peer, isFull: false))
     }
     timer = reach.pause.flatMap { DelayedCall(on: loop, after: $0) { [weak self] in self?.probe() } }
     let found = Set(reach.unreached.compactMap { nodes[$0] })
-    guard found != unreached else { return }
-    unreached = found
+    var measured: [String: Interval] = [:]
+    for (peer, distance) in reach.distances { if let node = nodes[peer] { measured[node] = distance } }
+    guard found != unreached || measured != distances else { return }
+    (unreached, distances) = (found, measured)
     changed()
   }
 }

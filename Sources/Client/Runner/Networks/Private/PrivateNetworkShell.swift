@@ -228,6 +228,7 @@ public final class PrivateNetworkShell {
       return number.map(subnet.container)
     }
     services.unreached = unreachedNodes
+    services.distances = watch.distances
     let input = PrivateNetworkRound.Input(
       saved: saved, node: node, starting: admitted.map(\.task), onHost: onHost, due: due, services: services,
       recovered: exchange(&recovered, with: []))

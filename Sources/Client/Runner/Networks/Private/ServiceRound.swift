@@ -13,6 +13,7 @@ struct ServiceRound: Sendable {
     /// Nil unless it has changed.
     var catalog: (shards: [CatalogShard], servers: [IPAddress])?
     var unreached: Set<String> = []
+    var distances: [String: Interval] = [:]
   }
 
   private(set) var directory: ServiceDirectory?
@@ -58,6 +59,7 @@ struct ServiceRound: Sendable {
     facts.members = saved.members
     facts.tasks = saved.leases.identities.map(\.identity)
     facts.unreached = input.unreached
+    facts.distances = input.distances
     facts.agentPorts = agentPorts
     facts.seesNeighbours = loadBridgeModule()
     // A new table forgets the refusals.
