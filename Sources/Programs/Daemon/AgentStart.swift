@@ -254,6 +254,8 @@ struct AgentStart {
       throw StartFailure(sentence: "\(error)")
     }
     if !resolved.bindRPC.host.isUnspecified { network.dialFrom = [resolved.bindRPC.host] }
+    // Servers need large packets for their gossip anyway, and name a path that drops them.
+    network.dialsWithSmallPackets = !configuration.isServer
     // A server calls its own advertised address, which many routers forward only for callers outside.
     let own = resolved.advertiseRPC
     if configuration.isServer, own.host.isPublic,

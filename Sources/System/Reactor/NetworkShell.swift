@@ -36,6 +36,9 @@ import Glibc
   static let streamsEndedTogether = 64
   /// Local addresses for dials, at most one per family; without one, the system chooses.
   public var dialFrom: [IPAddress] = []
+  /// Keeps the packets of dialed streams within 1,280 bytes in both directions, which every path carries. Some tunnels
+  /// drop larger ones without a word. It costs a hundredth of a link.
+  public var dialsWithSmallPackets = false
 
   /// Certificates for the handshakes that begin from now on. Running streams keep theirs.
   public var tls: TLSContext?
@@ -191,6 +194,11 @@ import Glibc
     let target = redirections[address] ?? address
     let descriptor = dialSocket(for: target)
     guard descriptor >= 0 else { return stream.endLater(StreamEnd(code: descriptor)) }
+    if dialsWithSmallPackets, !target.host.isLoopback {
+      // What the headers of IPv6 and TCP leave. If the option is refused, the stream only has the usual segments.
+      var segmentBytes: Int32 = 1220
+      unsafe setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_MAXSEG, &segmentBytes, 4)
+    }
     guard stream.adopt(descriptor) else {
       Glibc.close(descriptor)
       return stream.endLater(.local)

@@ -19,6 +19,7 @@ final class JoinShell: LoopDelegate {
     // Dial from the bind address, because a client's certificate names the source address that the server sees.
     let own = try ResolvedAddresses(given).bindRPC.host
     if !own.isUnspecified { network.dialFrom = [own] }
+    network.dialsWithSmallPackets = true
     let shell = JoinShell(loop, network) { effects in start(loop.now, &effects) }
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
