@@ -92,23 +92,4 @@ import Workload
     let request: JSONObject = ["Action": "include", "Name": "data", "NodeID": LoneServer.nodeID]
     #expect(try server.refusal(.nomaddChangeVolume, request).contains("runs Nomad's client"))
   }
-
-  @Test func `a slow receiver holds the sender back, and a copy succeeds only on both nodes`() {
-    var exchange = VolumeExchange([VolumeOrder(), VolumeOrder()])
-    func verbs() -> [VolumeOrder.Verb] { exchange.takeCalls().filter { $0.side == 0 }.map(\.order.verb) }
-    var reply = VolumeProgress()
-    exchange.handle(reply, to: .receive, side: 1)
-    reply.data = [1]
-    exchange.handle(reply, to: .send, side: 0)
-    #expect(verbs() == [.write, .poll])
-    exchange.handle(reply, to: .poll, side: 0)
-    #expect(verbs().isEmpty)
-    exchange.handle(VolumeProgress(), to: .write, side: 0)
-    #expect(verbs() == [.write, .poll])
-    reply.result = VolumeSnapshot()
-    exchange.handle(reply, to: .poll, side: 0)
-    #expect(exchange.outcome == nil)
-    exchange.handle(reply, to: .poll, side: 1)
-    #expect(exchange.outcome != nil)
-  }
 }

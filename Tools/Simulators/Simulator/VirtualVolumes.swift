@@ -26,6 +26,8 @@ final class VirtualVolumes {
     let life: Int
     var input: [UInt8] = [], output: [UInt8] = []
     var hasAllInput = false
+    var chunkCount = 0
+    var writes = ChunkSequence<VolumeOrder>()
 
     init(_ order: VolumeOrder, life: Int) {
       self.order = order
@@ -78,12 +80,16 @@ final class VirtualVolumes {
   private func carryOut(_ order: VolumeOrder) throws(NodeFailure) -> VolumeProgress {
     let id = order.volume.id
     switch order.verb {
-    case .backup, .restore, .measure, .send, .receive: try start(order)
+    case .backup, .restore, .measure, .send, .receive:
+      try start(order)
+      return .started
     case .poll: return try proceed(worker(of: order))
     case .write:
       let worker = try worker(of: order)
-      worker.input += order.data
-      worker.hasAllInput = order.isLast
+      for write in worker.writes.add(order, number: order.chunkNumber) {
+        worker.input += write.data
+        worker.hasAllInput = write.isLast
+      }
     case .cancel: workers[try worker(of: order).order.volume.id] = nil
     case .retire: return replace(id, with: nil)
     case .adopt:
@@ -118,7 +124,12 @@ final class VirtualVolumes {
     var progress = VolumeProgress()
     progress.data = Array(worker.output.prefix(Self.chunkBytes))
     worker.output.removeFirst(progress.data.count)
-    guard worker.output.isEmpty, worker.hasAllInput || order.verb != .receive else { return progress }
+    let hasEnded = worker.output.isEmpty && (worker.hasAllInput || order.verb != .receive)
+    if hasEnded || !progress.data.isEmpty {
+      worker.chunkCount += 1
+      progress.chunkNumber = worker.chunkCount
+    }
+    guard hasEnded else { return progress }
     progress.result = VolumeSnapshot()
     if order.verb == .backup {
       progress.result?.id = String(simulation.random.uuid().prefix(8))

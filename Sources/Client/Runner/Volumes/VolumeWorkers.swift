@@ -14,10 +14,16 @@ private final class VolumeWorkerLink {
   private var data: PipeEndpoint?, messages: PipeEndpoint?
   private var output: [UInt8] = [], line: [UInt8] = []
   private var outcome: VolumeWorkerMessage?
-  private var poller: VolumeWorkers.Completion?, writer: VolumeWorkers.Completion?
+  private var pollers: [VolumeWorkers.Completion] = []
+  private var chunkCount = 0
+  private var input = ChunkSequence<(order: VolumeOrder, completion: VolumeWorkers.Completion)>()
+  /// The writes that the worker has yet to take.
+  private var writers: [VolumeWorkers.Completion] = []
   private var pollTimer: DelayedCall?, lease: DelayedCall?
 
-  private static let chunkBytes = 512 << 10
+  private static let readAheadBytes = 4 * ChunkWindow.chunkBytes
+  /// How long output waits to become a full chunk.
+  private static let gatherTime = Interval.milliseconds(5)
   /// A worker that is not polled for this long has lost its leader.
   private static let leaseTime = Interval.minutes(2)
 
@@ -51,26 +57,27 @@ private final class VolumeWorkerLink {
   }
 
   func poll(_ completion: @escaping VolumeWorkers.Completion) {
-    report()
-    poller = completion
+    pollers.append(completion)
     renewLease()
-    guard output.isEmpty, outcome == nil else { return report() }
-    pollTimer = DelayedCall(on: loop, after: .seconds(1)) { [weak self] in self?.report() }
+    report()
   }
 
   /// Completes when the worker has taken the bytes, which holds the other node back.
   func write(_ order: VolumeOrder, _ completion: @escaping VolumeWorkers.Completion) {
-    writer = completion
-    guard let data, !order.data.isEmpty else { return finishWrite(isLast: order.isLast) }
-    data.whenSent = { [weak self, isLast = order.isLast] in self?.finishWrite(isLast: isLast) }
-    data.write(order.data)
+    guard let data else { return completion(.success(VolumeProgress())) }
+    for (order, completion) in input.add((order, completion), number: order.chunkNumber) {
+      let isIdle = writers.isEmpty && order.data.isEmpty
+      writers.append(completion)
+      data.whenSent = { [weak self, isLast = order.isLast] in self?.finishWrites(isLast: isLast) }
+      if isIdle { finishWrites(isLast: order.isLast) } else { data.write(order.data) }
+    }
   }
 
   func cancel() { end(VolumeWorkerMessage(kind: .failed, texts: ["the work was interrupted; try again"])) }
 
-  private func finishWrite(isLast: Bool) {
+  private func finishWrites(isLast: Bool) {
     if isLast, data != nil { shutdown(socket, Int32(SHUT_WR)) }
-    writer.take()?(.success(VolumeProgress()))
+    for completion in exchange(&writers, with: []) { completion(.success(VolumeProgress())) }
   }
 
   private func renewLease() {
@@ -79,8 +86,9 @@ private final class VolumeWorkerLink {
   }
 
   private func receive(data bytes: [UInt8]) {
+    if output.isEmpty { pollTimer.take()?.cancel() }
     output += bytes
-    if output.count >= Self.chunkBytes { data?.setReading(false) }
+    if output.count >= Self.readAheadBytes { data?.setReading(false) }
     report()
   }
 
@@ -105,18 +113,35 @@ private final class VolumeWorkerLink {
     for pipe in [data.take(), messages.take()] { pipe?.close() }
     lease.take()?.cancel()
     _ = answer(.resume)
-    finishWrite(isLast: false)
+    writers += exchange(&input, with: ChunkSequence()).early.values.map(\.completion)
+    finishWrites(isLast: false)
     report()
   }
 
   private func report() {
-    guard let completion = poller.take() else { return }
+    while !pollers.isEmpty, outcome != nil || output.count >= ChunkWindow.chunkBytes { answerOldestPoll() }
+    guard !pollers.isEmpty, pollTimer == nil else { return }
+    pollTimer = DelayedCall(on: loop, after: output.isEmpty ? .seconds(1) : Self.gatherTime) { [weak self] in
+      self?.answerOldestPoll()
+      self?.report()
+    }
+  }
+
+  private func answerOldestPoll() {
     pollTimer.take()?.cancel()
+    let completion = pollers.removeFirst()
     if let outcome, outcome.kind == .failed { return completion(.failure(.refused(outcome.texts.joined()))) }
-    var progress = VolumeProgress((outcome?.results ?? []).map { VolumeProgress(result: $0) })
-    progress.data = output
-    output = []
-    if progress.data.count >= Self.chunkBytes { data?.setReading(true) }
+    let chunk = Array(output.prefix(ChunkWindow.chunkBytes))
+    let wasFull = output.count >= Self.readAheadBytes
+    output.removeFirst(chunk.count)
+    if wasFull, output.count < Self.readAheadBytes { data?.setReading(true) }
+    let results = output.isEmpty ? outcome?.results ?? [] : []
+    var progress = VolumeProgress(results.map { VolumeProgress(result: $0) })
+    progress.data = chunk
+    if !chunk.isEmpty || !results.isEmpty {
+      chunkCount += 1
+      progress.chunkNumber = chunkCount
+    }
     completion(.success(progress))
   }
 }
@@ -189,7 +214,7 @@ public final class VolumeWorkers {
         links[id] = try VolumeWorkerLink(order, command: [program, VolumeWorker.subcommand, directory], on: loop) {
           [unowned self] in answer($0, about: order)
         }
-        completion(.success(VolumeProgress()))
+        completion(.success(.started))
       } catch {
         completion(.failure(.refused("\(error)")))
       }

@@ -13,7 +13,7 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   public enum Verb: String, WireEnum, Sendable {
     /// These start a worker process, and are answered at once.
     case backup, restore, measure, send, receive
-    /// These address the worker of `step`. A poll is answered when there is news, or after a second.
+    /// These address the worker of `step`. The oldest poll is answered when there is news, or after a second.
     case poll, write, cancel
     /// Makes the copy that this operation has restored or received the volume's directory.
     case adopt
@@ -48,6 +48,8 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   /// For `write`: output of the other node's rsync, and whether that has ended.
   public var data: [UInt8] = []
   public var isLast = false
+  /// For `write`: the `chunkNumber` of the reply that has brought `data`.
+  public var chunkNumber = 0
 
   /// Marks a client that knows `companions`.
   public static let companionsAttribute = NodeAttribute("nomadd.volume_sets", "1")
@@ -72,6 +74,7 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
     field("Pass", &pass)
     field("Data", &data)
     field("IsLast", &isLast)
+    field("ChunkNumber", &chunkNumber, .sparse)
   }
 }
 
@@ -81,6 +84,10 @@ public struct VolumeProgress: Record, Hashable, Sendable {
   public var result: VolumeSnapshot?
   /// Output of rsync, for the other node.
   public var data: [UInt8] = []
+  /// Counts a worker's replies with `data` or a `result` from 1, because they may overtake each other.
+  public var chunkNumber = 0
+  /// After the start of a worker: it numbers its chunks, and puts those that it gets in order. Version 0.2.0 does not.
+  public var numbersChunks = false
   /// After `adopt`, the volume's directory.
   public var path = ""
   /// Where `adopt` or `retire` has put the former directory; empty if there was none.
@@ -96,6 +103,13 @@ public struct VolumeProgress: Record, Hashable, Sendable {
       field("Path", &path)
       field("FormerPath", &formerPath)
     }
+  }
+
+  /// The reply to an order that has started a worker.
+  public static var started: Self {
+    var progress = Self()
+    progress.numbersChunks = true
+    return progress
   }
 
   public init() {}
@@ -121,6 +135,8 @@ public struct VolumeProgress: Record, Hashable, Sendable {
     field("Result", &result)
     field("Companions", &companions, .omitEmpty)
     field("Data", &data)
+    field("ChunkNumber", &chunkNumber, .sparse)
+    field("NumbersChunks", &numbersChunks, .sparse)
     field("Path", &path)
     field("FormerPath", &formerPath)
   }

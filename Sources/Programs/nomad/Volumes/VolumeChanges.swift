@@ -60,6 +60,7 @@ struct VolumeChanges {
     var shown = ""
     var polls = 0
     var failures = 0
+    var last = (bytes: UInt64(0), time: call.system.now())
     func show(_ text: String) { call.console.print("==> \(history?.label ?? "Volume"): \(text)".withoutControls()) }
     while true {
       call.system.pause(Self.pollMilliseconds)
@@ -80,8 +81,13 @@ struct VolumeChanges {
       polls += 1
       failures = 0
       guard activity.text != shown || (activity.sentBytes > 0 && polls % 20 == 0) else { continue }
-      shown = activity.text
-      show(shown + (activity.sentBytes > 0 ? " (\(binarySize(activity.sentBytes)) sent)" : ""))
+      var amounts = activity.sentBytes > 0 ? ["\(binarySize(activity.sentBytes)) sent"] : []
+      let milliseconds = UInt64(clamping: (call.system.now() - last.time) / 1_000_000)
+      if activity.text == shown, activity.sentBytes > last.bytes, milliseconds > 0 {
+        amounts.append("\(binarySize((activity.sentBytes - last.bytes) / milliseconds &* 1000))/s")
+      }
+      (shown, last) = (activity.text, (activity.sentBytes, call.system.now()))
+      show(shown + (amounts.isEmpty ? "" : " (\(amounts.joined(separator: ", ")))"))
     }
   }
 

@@ -3,55 +3,78 @@ import Wire
 import Workload
 
 /// Decides the calls with which the leader follows one step on one node, or on the two nodes of a copy. It passes the
-/// output of each node's rsync to the other, and holds at most two chunks in each direction.
+/// output of each node's rsync to the other, with a `ChunkWindow` for each direction.
 struct VolumeExchange {
+  /// What `handle` needs to know about a call.
+  struct Ticket {
+    /// The side whose output the call fetches or delivers.
+    let side: Int
+    let verb: VolumeOrder.Verb
+    /// When the chunk was asked for.
+    let since: Instant
+    var isFull = false
+  }
+
+  typealias Call = (order: VolumeOrder, ticket: Ticket)
+
   private struct Side {
     let order: VolumeOrder
     var isStarted = false
-    var isPolling = false
-    /// Output that has yet to be written to the other side.
-    var output: [UInt8] = []
-    var isWriting = false
-    var hasWrittenEnd = false
+    var numbersChunks = false
+    /// A chunk counts from its poll until the other side has taken it.
+    var chunksUnderWay = 0
+    var window = ChunkWindow(4, limit: VolumeExchange.windowMax)
     var outcome: VolumeProgress?
   }
 
-  private var sides: [Side]
+  /// That is 7.5 MiB in each direction.
+  static let windowMax = 32
 
-  init(_ orders: [VolumeOrder] = []) { sides = orders.map { Side(order: $0) } }
+  private var sides: [Side]
+  private var calls: [Call]
+
+  init(_ orders: [VolumeOrder] = []) {
+    sides = orders.map { Side(order: $0) }
+    calls = orders.enumerated().map { ($1, Ticket(side: $0, verb: $1.verb, since: .start)) }
+  }
 
   /// The first node's last reply, once all have succeeded.
   var outcome: VolumeProgress? { sides.allSatisfy { $0.outcome != nil } ? sides.first?.outcome : nil }
   /// The calls that end the workers which may still run.
   var cancellations: [VolumeOrder] { sides.filter { $0.outcome == nil }.map { Self.order(.cancel, like: $0.order) } }
 
-  /// The calls to make now. Pass each reply to `handle`, with the same `side`.
-  mutating func takeCalls() -> [(side: Int, order: VolumeOrder)] {
-    var calls: [(side: Int, order: VolumeOrder)] = []
-    for (index, side) in sides.enumerated() {
-      let hasNews = !side.output.isEmpty || (side.outcome != nil && !side.hasWrittenEnd)
-      if sides.count == 2, hasNews, !side.isWriting, sides[1 - index].isStarted {
-        var write = Self.order(.write, like: sides[1 - index].order)
-        write.data = side.output
-        write.isLast = side.outcome != nil
-        sides[index].output = []
-        sides[index].isWriting = true
-        sides[index].hasWrittenEnd = write.isLast
-        calls.append((index, write))
+  /// The calls to make now. Pass each reply to `handle`, in any order.
+  mutating func takeCalls(at now: Instant) -> [Call] {
+    let mayOvertake = sides.count == 2 && sides.allSatisfy(\.numbersChunks)
+    for (index, side) in sides.enumerated() where side.outcome == nil && sides.allSatisfy(\.isStarted) {
+      while sides[index].chunksUnderWay < (mayOvertake ? side.window.size : 1) {
+        sides[index].chunksUnderWay += 1
+        calls.append((Self.order(.poll, like: side.order), Ticket(side: index, verb: .poll, since: now)))
       }
-      guard !side.isPolling, side.outcome == nil, sides[index].output.isEmpty else { continue }
-      sides[index].isPolling = true
-      calls.append((index, side.isStarted ? Self.order(.poll, like: side.order) : side.order))
     }
-    return calls
+    return exchange(&calls, with: [])
   }
 
-  mutating func handle(_ reply: VolumeProgress, to verb: VolumeOrder.Verb, side: Int) {
-    guard verb != .write else { return sides[side].isWriting = false }
-    sides[side].isStarted = true
-    sides[side].isPolling = false
-    if sides.count == 2 { sides[side].output = reply.data }
-    if reply.result != nil { sides[side].outcome = reply }
+  mutating func handle(_ reply: VolumeProgress, to ticket: Ticket, at now: Instant) {
+    let side = ticket.side
+    switch ticket.verb {
+    case .poll:
+      if reply.result != nil { sides[side].outcome = reply }
+      guard sides.count == 2, !reply.data.isEmpty || reply.result != nil else { return sides[side].chunksUnderWay -= 1 }
+      var write = Self.order(.write, like: sides[1 - side].order)
+      (write.data, write.chunkNumber, write.isLast) = (reply.data, reply.chunkNumber, reply.result != nil)
+      let isFull = reply.data.count >= ChunkWindow.chunkBytes
+      calls.append((write, Ticket(side: side, verb: .write, since: ticket.since, isFull: isFull)))
+    case .write:
+      sides[side].chunksUnderWay -= 1
+      // Any other chunk has waited for rsync, and says nothing about the link.
+      if ticket.isFull { sides[side].window.record(now - ticket.since) }
+    default:
+      sides[side].isStarted = true
+      sides[side].numbersChunks = reply.numbersChunks
+      // An order that needs no worker is answered with its result.
+      if reply.result != nil { sides[side].outcome = reply }
+    }
   }
 
   private static func order(_ verb: VolumeOrder.Verb, like first: VolumeOrder) -> VolumeOrder {

@@ -295,7 +295,7 @@ struct VolumeOperation {
     case .nodes:
       if let callFailure { throw RequestError.refused(callFailure) }
       if exchange.outcome != nil { return true }
-      for (side, order) in exchange.takeCalls() { try call(order, side: side, &core, &effects) }
+      for (order, ticket) in exchange.takeCalls(at: core.now.instant) { try call(order, ticket, &core, &effects) }
       return false
     }
   }
@@ -311,17 +311,19 @@ struct VolumeOperation {
     }
   }
 
-  private func call(_ order: VolumeOrder, side: Int, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  private func call(
+    _ order: VolumeOrder, _ ticket: VolumeExchange.Ticket, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws {
     let node = try NodeID(order.nodeID)
     let name = Self.name(of: node, core)
-    NodeCall.volumeWork.send(order, to: node, &core, &effects) {
-      [id = activity.id, step = turn, verb = order.verb] server, answer, _ in
-      server.volumeData.update(id) { if $0.turn == step { $0.handle(answer, to: verb, side: side, from: name) } }
+    NodeCall.volumeWork.send(order, to: node, &core, &effects) { [id = activity.id, step = turn] server, answer, _ in
+      let now = server.core.now.instant
+      server.volumeData.update(id) { if $0.turn == step { $0.handle(answer, to: ticket, from: name, at: now) } }
     }
   }
 
   private mutating func handle(
-    _ answer: Result<VolumeProgress, NodeFailure>, to verb: VolumeOrder.Verb, side: Int, from node: String
+    _ answer: Result<VolumeProgress, NodeFailure>, to ticket: VolumeExchange.Ticket, from node: String, at now: Instant
   ) {
     guard callFailure == nil else { return }
     switch answer {
@@ -336,7 +338,7 @@ struct VolumeOperation {
         reply.parts.allSatisfy({ ($0.path + $0.formerPath).utf8.count <= 8192 })
       else { return callFailure = "the answer of \(node) cannot be read" }
       activity.sentBytes += Int64(reply.data.count)
-      exchange.handle(reply, to: verb, side: side)
+      exchange.handle(reply, to: ticket, at: now)
     }
   }
 
