@@ -16,6 +16,7 @@ package struct APIClient {
   package var timeouts = RequestTimeouts()
   package var tls: CommandTLS
   package var tunnel: (any Tunnel)?
+  private var nextTargets: [String] = []
 
   package init(address: Address, token: String = "", transport: @escaping Transport, tls: CommandTLS = CommandTLS()) {
     self.address = address
@@ -28,6 +29,13 @@ package struct APIClient {
   package var withShortTimeouts: APIClient {
     var client = self
     client.timeouts = RequestTimeouts(connect: 2, read: 2)
+    return client
+  }
+
+  /// A client whose next read takes these along, so that they cost no round trip of their own when they are made.
+  package func expecting(_ reads: [(path: String, query: [Parameter])]) -> APIClient {
+    var client = self
+    client.nextTargets = reads.map { request("GET", $0.path, $0.query).target }
     return client
   }
 
@@ -119,6 +127,7 @@ package struct APIClient {
     request.timeouts = timeouts
     request.tls = tls
     request.tunnel = tunnel
+    request.nextTargets = nextTargets
     if !token.isEmpty { request.headers.append(HTTPHeader("X-Nomad-Token", token)) }
     let basic = address.userInfo ?? credentials
     if !basic.isEmpty {

@@ -18,6 +18,14 @@ package struct TransportError: Error {
   package init(_ failure: TLSFailure) {
     self.init(text: "tls: \(failure)", code: ClientError.Code(failure), tls: failure)
   }
+
+  init(_ failure: HTTPClient.Failure) {
+    switch failure {
+    case .truncated: self.init(text: "EOF")
+    case .malformed: self.init(text: "malformed HTTP response")
+    case .tooLarge: self.init(text: "the response is too large")
+    }
+  }
 }
 
 /// One request to send.
@@ -33,6 +41,8 @@ package struct OutgoingRequest {
   package var timeouts = RequestTimeouts()
   package var tls = CommandTLS()
   package var tunnel: (any Tunnel)?
+  /// The targets of the reads that follow this one, whatever it answers. A transport may send them along.
+  package var nextTargets: [String] = []
 
   package init(method: String, address: Address, target: String, headers: [HTTPHeader] = [], body: [UInt8]? = nil) {
     self.method = method
@@ -102,11 +112,7 @@ func transact(
       }
       if let sink, let part = parser.takePartialBody() { sink(part) }
     } catch {
-      switch error {
-      case .truncated: throw TransportError(text: "EOF")
-      case .malformed: throw TransportError(text: "malformed HTTP response")
-      case .tooLarge: throw TransportError(text: "the response is too large")
-      }
+      throw TransportError(error)
     }
   }
 }

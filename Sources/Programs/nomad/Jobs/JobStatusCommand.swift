@@ -27,7 +27,8 @@ enum JobStatusCommand {
       return 1
     }
     return call.attempt("Error querying job") {
-      let job = try match.client.get(match.path, as: JobView.self)
+      let isBrief = match.hasRuns || call.flags.bool(.short)
+      let job = try match.client.expecting(isBrief ? [] : details(of: match, call)).get(match.path, as: JobView.self)
       if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(.array([try report(match, call)])) }
       let code = try JobStatusReport(job: job, match: match, call: call).print()
       call.printUILink(
@@ -52,6 +53,15 @@ enum JobStatusCommand {
       if !call.wantsJSONOrTemplate { call.printUILink("View and manage Nomad jobs", page: "jobs", client) }
       return 0
     }
+  }
+
+  /// The reads that both a report and `-json` make.
+  private static func details(of match: JobLookup.Match, _ call: Invocation) -> [(path: String, query: [Parameter])] {
+    let all: [Parameter] = [("all", "\(call.flags.bool(.allAllocs))")]
+    let path = match.path
+    return [
+      (path + "/allocations", all), (path + "/evaluations", []), (path + "/deployment", []), (path + "/summary", []),
+    ]
   }
 
   /// The object that `-json` prints for each job.
