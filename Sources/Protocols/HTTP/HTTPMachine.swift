@@ -50,8 +50,9 @@ public struct HTTPLimits: Hashable, Sendable {
 ///
 /// Call `handleAccepted` once for each connection, then `handleReceived` for its bytes in chunks of any size, and drain
 /// `takeEvents()` after each call. Every request must be answered exactly once unless `.abandoned` was emitted.
-/// Requests of one connection are dispatched concurrently only while all of them are `GET`. Any other request waits for
-/// the responses before it, so that a pipelined read sees the write before it. So does a request for a WebSocket.
+/// Requests of one connection are dispatched concurrently only while all of them are `GET` or small chunks of images.
+/// Any other request waits for the responses before it, so that a pipelined read sees the write before it. So does a
+/// request for a WebSocket.
 public struct HTTPMachine {
   private var connections: [ConnectionID: HTTPConnection] = [:]
   private var perAddress: [IPAddress: Int] = [:]

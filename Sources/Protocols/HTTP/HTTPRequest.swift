@@ -114,7 +114,10 @@ public struct HTTPRequest: Hashable, Sendable {
 
 extension HTTPRequest {
   /// Whether the request may be open together with others of its connection. A WebSocket needs the connection alone.
-  var isConcurrent: Bool { method == .get && webSocketKey == nil }
+  /// The chunks of an image name their places, so their order does not matter.
+  var isConcurrent: Bool {
+    method == .get ? webSocketKey == nil : body.count <= 256 << 10 && path == "/v1/images/chunk"
+  }
 
   /// The approximate memory of the head. The target is kept as sent, in parts, and decoded.
   public var decodedHeadBytes: Int {

@@ -1,94 +1,99 @@
-"""Prints what a client's files and the command get of a link with 100 ms and 100 Mbit/s, beside plain TCP."""
-import contextlib
+"""Prints what nomadd gets of a link with 100 ms and 100 Mbit/s, beside plain TCP. LINK_MB sets the size."""
 import os
-import queue
-import socket
-import threading
+import re
 import time
 
-from harness import Agent, eventually, expect, marks
-from monitoring.page.cluster import NODE, SERVER
+from data.volume_data.hosts import Site
+from harness import Steps, cable, expect, expect_in, in_turn, marks
+from harness.host import Host
+from jobs.pushed_images.site import blobs, write_archive
 
-DELAY, BYTES_A_SECOND, FILE_BYTES = 0.05, 12_500_000, 100 << 20
-JOB = {"Job": {"ID": "idle", "TaskGroups": [{"Name": "idle", "Tasks": [
-    {"Name": "idle", "Driver": "raw_exec", "Config": {"command": "/bin/sleep", "args": ["999"]}}]}]}}
-
-
-def start(function, *arguments):
-    threading.Thread(target=function, args=arguments, daemon=True).start()
+ROUND_TRIP, BYTES = 0.1, int(os.environ.get("LINK_MB", 200)) * 1_000_000
+STEPS = Steps()
 
 
-class FarLink:
-    """Relays connections from one address to another, with the delay and the rate."""
-
-    def __init__(self, near, far):
-        self.connections = 0
-        start(self.accept, socket.create_server(near), far)
-
-    def accept(self, listener, far):
-        while True:
-            ends = [listener.accept()[0], socket.create_connection(far)]
-            self.connections += 1
-            for source, target in (ends, ends[::-1]):
-                target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                under_way = queue.SimpleQueue()
-                start(self.send, source, under_way)
-                start(self.deliver, under_way, target)
-
-    @staticmethod
-    def send(source, under_way):
-        free = 0
-        with contextlib.suppress(ConnectionError):
-            while data := source.recv(1 << 16):
-                free = max(free, time.monotonic()) + len(data) / BYTES_A_SECOND
-                under_way.put((free + DELAY, data))
-                time.sleep(max(0, free - DELAY - time.monotonic()))
-        under_way.put((0, b""))
-
-    @staticmethod
-    def deliver(under_way, target):
-        # Either side may hang up at any time.
-        with contextlib.suppress(OSError):
-            while (packet := under_way.get())[1]:
-                time.sleep(max(0, packet[0] - time.monotonic()))
-                target.sendall(packet[1])
-            target.shutdown(socket.SHUT_WR)
-
-
-def plain_seconds():
-    source = socket.create_server(("127.0.0.1", 0))
-    FarLink(("127.0.0.9", 9000), source.getsockname())
-    start(lambda: source.accept()[0].sendall(bytes(FILE_BYTES)))
-    began, left = time.monotonic(), FILE_BYTES
-    with socket.create_connection(("127.0.0.9", 9000)) as reader:
-        while left:
-            left -= len(reader.recv(1 << 20))
+def seconds(function, *arguments):
+    began = time.monotonic()
+    function(*arguments)
     return time.monotonic() - began
 
 
+def compare(site, what, taken):
+    print(f"{what}, as a share of plain TCP: {site.plain_seconds / taken:.2f}")
+    # A transfer that beats the cable has not passed it.
+    expect(taken > BYTES / 12_500_000, True)
+
+
+@STEPS.add
+def plain_tcp(site):
+    site.directory_before = site.create("db", "two")
+    site.content = os.urandom(BYTES)
+    (site.directory_before / "file").write_bytes(site.content)
+    site.run("db", "exec sleep 999")
+    site.two.run(f"busybox httpd -p 8000 -h {site.directory_before} </dev/null >/dev/null 2>&1")
+    site.plain_seconds = seconds(site.one.run, f"busybox wget -qO /dev/null {site.two.address}:8000/file")
+    print(f"plain TCP: {BYTES / site.plain_seconds / 1e6:.1f} MB/s")
+
+
+@STEPS.add
+def a_file_through_the_server(site):
+    allocation = site.running("db")[0]["ID"]
+    os.link(site.directory_before / "file", site.two.data / "alloc" / allocation / "alloc/data/file")
+    read = f"operator api '/v1/client/fs/cat/{allocation}?path=alloc/data/file' >read"
+    compare(site, "a file", seconds(site.nomad, read))
+    expect((site.one.root / "read").read_bytes() == site.content, True)
+
+
+@STEPS.add
+def a_move(site):
+    compare(site, "`volume move`", seconds(site.nomad, "volume move db one"))
+    expect((site.directory("db") / "file").read_bytes() == site.content, True)
+
+
+def push(site, host):
+    layer = os.urandom(BYTES)
+    write_archive(host.root / "image.tar", layer)
+    began = time.monotonic()
+    expect_in(host.run(f"NOMAD_INVITATION={site.invitation} nomad image push -input image.tar app"), "to 2 nodes")
+    taken = time.monotonic() - began
+    for holder in site.clients:
+        expect(any(blob.stat().st_size == BYTES and blob.read_bytes() == layer for blob in blobs(holder)), True)
+    return taken
+
+
+@STEPS.add
+def a_push(site):
+    compare(site, "`image push` with a far second copy", push(site, site.one))
+    print(f"the same from a far laptop, where the bytes pass two links in turn: {push(site, site.laptop):.1f} s")
+
+
+@STEPS.add
+def round_trips(site):
+    def count(words):
+        command = f"NOMAD_INVITATION={site.invitation} nomad {words}"
+        return min(seconds(site.laptop.run, command) for _ in range(3)) / ROUND_TRIP
+
+    print(f"round trips of `job status`, with TCP and TLS: {count('job status db'):.0f}")
+
+
+@marks.root
 @marks.measures
-@marks.lasts(1)
+@marks.lasts(4)
 def test_far_link(options):
-    nomadd, nomad = [f"{options.bin}/nomadd"], f"{options.bin}/nomad"
-    server = Agent(nomadd, "server", "127.0.0.1", SERVER % (1, "") + 'advertise { rpc = "127.0.0.9:4647" }').start()
-    FarLink(("127.0.0.9", 4647), ("127.0.0.1", 4647))
-    settings = NODE.replace('"127.0.0.1:4647", "127.0.0.2:4647", "127.0.0.3:4647"', '"127.0.0.9:4647"')
-    client = Agent(nomadd, "client", "127.0.0.4", settings % (1000, 1000)).start()
-    eventually(lambda: server.ask("jobs", JOB))
-    eventually(lambda: expect([each["ClientStatus"] for each in server.ask("allocations")], ["running"]))
-    allocation = server.ask("allocations")[0]["ID"]
-    content = os.urandom(FILE_BYTES)
-    (client.data / "alloc" / allocation / "alloc/data/file").write_bytes(content)
+    site = Site(options)
+    site.laptop = Host("laptop")
+    site.invitation = re.search(r"ni1\.\S+", site.nomad("acl invite -policy deployer laptop"))[0]
+    for host in (site.two, site.laptop):
+        cable.lengthen(host, ROUND_TRIP)
+    in_turn(STEPS, site)
 
-    began = time.monotonic()
-    # The command would go to the client itself.
-    read = server.request(f"/v1/client/fs/cat/{allocation}?path=alloc/data/file", timeout=120)[2]
-    seconds = time.monotonic() - began
-    expect((read == content, seconds > FILE_BYTES / BYTES_A_SECOND), (True, True))
-    print(f"a file, as a share of plain TCP: {plain_seconds() / seconds:.2f}")
 
-    link = FarLink(("127.0.0.9", 4646), ("127.0.0.1", 4646))
-    began = time.monotonic()
-    server.run(nomad, ["job", "status", "-address", "http://127.0.0.9:4646", "idle"])
-    print(f"round trips of `job status`, after its connection: {(time.monotonic() - began) / DELAY / 2:.0f}")
-    expect(link.connections, 1)
+@marks.root
+@marks.lasts(1)
+def test_path_that_drops_large_packets(package):
+    server, client = Host("server"), Host("client")
+    cable.lengthen(client, round_trip=0.002, packet_bytes=1300)
+    server.run("nomadd init")
+    client.join(server.token("client"))
+    server.await_cluster([server], [client])
+    server.run_job("idle", 999, 1)

@@ -66,9 +66,15 @@ struct BlobDirectory: Sendable {
 
   func read(_ chunk: ImageChunk, of image: PushedImage) -> ImageProgress {
     var progress = ImageProgress()
-    let count = min(ImageChunk.bytesMax, image.blobs[chunk.blob].size)
+    let count = min(ImageChunk.bytesMax, image.blobs[chunk.blob].size, chunk.count > 0 ? chunk.count : .max)
     progress.data = open(image.files[chunk.blob])?.read(at: Int64(chunk.offset), count) ?? []
     return progress
+  }
+
+  /// Whether bytes before the chunk are missing.
+  func hasGap(before chunk: ImageChunk, of image: PushedImage) -> Bool {
+    let file = image.files[chunk.blob]
+    return chunk.offset > open(file + ImageOrder.partialSuffix)?.size ?? open(file)?.size ?? 0
   }
 
   /// Returns the image's status afterwards. A chunk may be written more than once.

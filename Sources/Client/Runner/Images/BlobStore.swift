@@ -4,7 +4,7 @@ import Reactor
 import Workload
 
 /// Keeps the blobs of pushed images on a node: follows the leader's orders, and fetches from other nodes through the
-/// leader, one chunk at a time (docs/internals/images.md).
+/// leader (docs/internals/images.md).
 public final class BlobStore {
   /// Receives a reply, or any error as its `failure`.
   public typealias Completion = (ImageProgress) -> Void
@@ -18,10 +18,13 @@ public final class BlobStore {
   private let tasks: LoopTasks
   private let writes: SerialTasks
   private let fetches: SharedTasks<ImageReference, ImageProgress>
-  private var uploadCount = 0
+  /// Of the uploaded chunks that wait for the disk, and of those that wait for an earlier chunk.
+  private var queuedBytes = 0, earlyBytes = 0
+  private var earlyChunks: [() -> Void] = []
 
-  /// Each chunk that waits for the disk is in memory.
-  private static let uploadsMax = 16
+  /// Chunks that wait are in memory. Early ones have a limit of their own, so that they cannot keep others out.
+  private static let waitingBytesMax = 32 << 20
+  private static let gapTimeMax = Interval.seconds(20)
 
   /// The folder of the blobs, given `RunnerSettings.records`.
   public static func path(in records: String) -> String { records + "/pushed-images" }
@@ -66,12 +69,41 @@ public final class BlobStore {
     try await writes.run { [tasks, directory] in try await tasks.loop.work(in: .bulk) { work(directory) } }
   }
 
+  /// The chunks of a push may overtake each other.
   private func accept(_ upload: ImageChunk, of image: PushedImage) async throws -> ImageProgress {
-    if uploadCount >= Self.uploadsMax { return ImageProgress(failure: "too many images are being pushed; try again") }
-    uploadCount += 1
-    defer { uploadCount -= 1 }
-    return try await inTurn { $0.write(upload, of: image, isCompressed: true) }
+    let bytes = max(upload.data.count, ChunkWindow.chunkBytes)
+    let deadline = tasks.loop.now + Self.gapTimeMax
+    while queuedBytes < Self.waitingBytesMax {
+      let mayWait = tasks.loop.now < deadline && earlyBytes < Self.waitingBytesMax
+      if let progress = try await write(upload, of: image, bytes: bytes, unlessEarly: mayWait) { return progress }
+      earlyBytes += bytes
+      defer { earlyBytes -= bytes }
+      try await callback { (finish: @escaping (()) -> Void) in
+        let timer = DelayedCall(on: tasks.loop, after: .seconds(1)) { [weak self] in self?.wakeEarlyChunks() }
+        earlyChunks.append {
+          timer.cancel()
+          finish(())
+        }
+        return timer.cancel
+      }
+    }
+    return ImageProgress(failure: "too many images are being pushed; try again")
   }
+
+  /// Nil if the chunk is early, and was not written for that.
+  private func write(_ upload: ImageChunk, of image: PushedImage, bytes: Int, unlessEarly: Bool) async throws
+    -> ImageProgress?
+  {
+    queuedBytes += bytes
+    defer { queuedBytes -= bytes }
+    let progress: ImageProgress? = try await inTurn {
+      unlessEarly && $0.hasGap(before: upload, of: image) ? nil : $0.write(upload, of: image, isCompressed: true)
+    }
+    if progress != nil { wakeEarlyChunks() }
+    return progress
+  }
+
+  private func wakeEarlyChunks() { for wake in exchange(&earlyChunks, with: []) { wake() } }
 
   /// A long fetch is reported as busy and goes on, so that the leader's call does not time out. It then asks again.
   private func hold(_ image: PushedImage) async throws -> ImageProgress {
@@ -87,7 +119,10 @@ public final class BlobStore {
   private func fetch(_ reference: ImageReference) async throws -> ImageProgress {
     try await fetches.run(reference) { [self] in
       // Without a holder, the leader answers with the image's record.
-      let record = try await read(ImageChunk(), of: reference, from: "")
+      let record: ImageProgress = try await callback { finish in
+        read(ImageChunk(), of: reference, from: "", then: finish)
+        return {}
+      }
       guard let image = record.image, image.isWellFormed, image.reference == reference else {
         return ImageProgress(failure: record.failure.isEmpty ? "invalid record" : record.failure)
       }
@@ -101,8 +136,9 @@ public final class BlobStore {
     var lastFailure = ""
     for holder in holders {
       var unavailableBlobs: Set<Int> = []
+      let reads = ChunkReads(on: tasks.loop) { [self] in read($0, of: image.reference, from: holder, then: $1) }
       while var chunk = status.missing.first(where: { !unavailableBlobs.contains($0.blob) }) {
-        let reply = try await read(chunk, of: image.reference, from: holder)
+        let reply = try await reads.read(chunk, blobBytes: image.blobs[chunk.blob].size)
         guard reply.failure.isEmpty else {
           lastFailure = reply.failure
           break
@@ -127,15 +163,12 @@ public final class BlobStore {
     return status
   }
 
-  private func read(_ chunk: ImageChunk, of image: ImageReference, from holder: String) async throws -> ImageProgress {
+  private func read(_ chunk: ImageChunk, of image: ImageReference, from holder: String, then: @escaping Completion) {
     var request = ImageRequest()
     request.name = image.name
     request.digest = image.digest
     request.holder = holder
     request.chunk = chunk
-    return try await callback { finish in
-      callLeader(request, image.namespace, finish)
-      return {}
-    }
+    callLeader(request, image.namespace, then)
   }
 }

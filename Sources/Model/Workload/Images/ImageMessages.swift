@@ -6,6 +6,8 @@ public struct ImageChunk: Record, Hashable, Sendable {
   /// An index into `PushedImage.blobs`.
   public var blob = 0
   public var offset = 0
+  /// How many bytes a read asks for. Zero means `bytesMax`, which is also what version 0.2.0 sends.
+  public var count = 0
   /// In an upload, they are compressed with gzip.
   public var data: [UInt8] = []
 
@@ -17,6 +19,7 @@ public struct ImageChunk: Record, Hashable, Sendable {
   public mutating func declare(_ field: inout Fields) {
     field("Blob", &blob)
     field("Offset", &offset)
+    field("Count", &count, .sparse)
     field("Data", &data)
   }
 }

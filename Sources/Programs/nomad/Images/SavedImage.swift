@@ -47,16 +47,18 @@ struct SavedImage {
   }
 
   /// Passes on a blob's content from `start`, without compression, with the offset of each chunk.
-  func forEachChunk(of digest: String, from start: Int, _ body: (Int, [UInt8]) throws -> Void) throws {
+  func forEachChunk(
+    of digest: String, from start: Int, chunkBytes: Int = ImageChunk.bytesMax, _ body: (Int, [UInt8]) throws -> Void
+  ) throws {
     var position = 0
     var pending: [UInt8] = []
     try read(digest) { bytes in
       var taken = min(max(0, start - position), bytes.byteCount)
       while taken < bytes.byteCount {
-        let end = min(bytes.byteCount, taken + ImageChunk.bytesMax - pending.count)
+        let end = min(bytes.byteCount, taken + chunkBytes - pending.count)
         pending.append(contentsOf: bytes.extracting(taken..<end))
         taken = end
-        guard pending.count == ImageChunk.bytesMax else { continue }
+        guard pending.count == chunkBytes else { continue }
         try body(position + end - pending.count, pending)
         pending = []
       }

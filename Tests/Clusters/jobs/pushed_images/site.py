@@ -106,17 +106,21 @@ class Site:
         eventually(lambda: expect(text in json.dumps(self.server.api(path)), True), 120, 1)
 
     def write_archive(self, layer, content=None, architecture=None):
-        """Writes an image with one layer as image.tar. `content` replaces the bytes of the layer."""
-        rootfs = {"type": "layers", "diff_ids": ["sha256:" + hashlib.sha256(layer).hexdigest()]}
-        architecture = architecture or sandbox.shell("dpkg --print-architecture").strip()
-        config = json.dumps({"os": "linux", "architecture": architecture, "rootfs": rootfs}).encode()
-        name = hashlib.sha256(config).hexdigest()
-        manifest = json.dumps([{"Config": name, "Layers": ["layer"]}]).encode()
-        with tarfile.open(self.laptop.root / "image.tar", "w") as archive:
-            for path, data in {name: config, "layer": content or layer, "manifest.json": manifest}.items():
-                entry = tarfile.TarInfo(path)
-                entry.size = len(data)
-                archive.addfile(entry, io.BytesIO(data))
+        write_archive(self.laptop.root / "image.tar", layer, content, architecture)
+
+
+def write_archive(file, layer, content=None, architecture=None):
+    """Writes an image with one layer. `content` replaces the bytes of the layer."""
+    rootfs = {"type": "layers", "diff_ids": ["sha256:" + hashlib.sha256(layer).hexdigest()]}
+    architecture = architecture or sandbox.shell("dpkg --print-architecture").strip()
+    config = json.dumps({"os": "linux", "architecture": architecture, "rootfs": rootfs}).encode()
+    name = hashlib.sha256(config).hexdigest()
+    manifest = json.dumps([{"Config": name, "Layers": ["layer"]}]).encode()
+    with tarfile.open(file, "w") as archive:
+        for path, data in {name: config, "layer": content or layer, "manifest.json": manifest}.items():
+            entry = tarfile.TarInfo(path)
+            entry.size = len(data)
+            archive.addfile(entry, io.BytesIO(data))
 
 
 def blobs(host):
