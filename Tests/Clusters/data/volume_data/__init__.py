@@ -143,9 +143,10 @@ def rehearsal(site):
 
     site.follow("backups.md", "$ nomad volume backup take-over", host=spare)
     expect("only reads" in spare.run("nomad status"), False)
+    # As the writer, it would soon take a backup of its own, and prune the snapshot that the next step restores.
+    spare.kill()
     site.refuses("volume backup now db", "only reads")
     site.says("nomad volume backup take-over")
-    spare.kill()
 
 
 @STEPS.add

@@ -88,6 +88,7 @@ KNOWN = {
         ("*", "not a shared mount|CSI plugin", "a CSI plugin needs shared mounts, and cannot be replaced by `sleep`"),
         ("0927 0930 0957", "bind source path does not exist", "mounts a path that only its owner's machine has"),
         ("0927", "looking up container to share net", "joins the network of a sibling that has not been created"),
+        ("0927", 'is held by "podman"', "joins the network of a sibling, which Podman then starts by itself"),
     ],
 }
 
