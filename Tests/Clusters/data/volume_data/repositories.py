@@ -97,11 +97,16 @@ def notifications(site):
         wait(f"a message with {parts}", lambda: any(
             all(part in json.dumps(alert) for part in parts)
             for _, body in site.receiver.taken for alert in json.loads(body)["Alerts"]), 120, 1)
+        site.receiver.taken.clear()
 
+    # Earlier steps have caused messages too.
+    site.receiver.taken.clear()
     site.enable("-detach -max-pause 1ms")
     site.refuses("volume backup now db", "within a pause of 1ms")
     await_message("volume-backup-failing", "raise -max-pause")
     site.enable("-detach -max-pause 30s")
+    # A backup with the former limit may still be running.
+    eventually(lambda: site.back_up("db"))
     await_message("volume-backup-failing", "resolved")
     # The next backup hangs, and the server's clock is ten hours ahead.
     with holding(site.two, "restic", "config"):
