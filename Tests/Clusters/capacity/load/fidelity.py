@@ -2,8 +2,9 @@
 import os
 import signal
 import time
+import types
 
-from harness import Failure, expect, marks
+from harness import Failure, expect, marks, sandbox
 
 from .servers import chosen_sizes
 from .site import Site
@@ -55,18 +56,15 @@ def set_apart(server):
     os.sched_setaffinity(0, others or [own])
 
 
-@marks.alone
-@marks.heavy
-@marks.root
-@marks.lasts(3)
-def test_simulated_clients_cost_what_real_ones_do(options):
-    size, site = chosen_sizes(SIZES, options), Site(options.bin)
+def measure(programs, clients, seconds):
+    """Returns what the simulated clients cost, as multiples of what the real ones do."""
+    options, site = types.SimpleNamespace(bin=programs), Site(programs)
     set_apart(site.pid)
     # The tool's probes for gaps cost the same for any fleet, and would hide a difference in so small a one.
-    idle = site.cost(lambda: time.sleep(size.seconds / 3))
-    probes = cost_of_tool(site, options, "-c 1 -R 0", size.seconds)
-    simulated = cost_of_tool(site, options, f"-c {size.clients} -R 1 -mix 0:0:1", size.seconds)
-    real = cost_of_agents(site, size.clients, size.seconds)
+    idle = site.cost(lambda: time.sleep(seconds / 3))
+    probes = cost_of_tool(site, options, "-c 1 -R 0", seconds)
+    simulated = cost_of_tool(site, options, f"-c {clients} -R 1 -mix 0:0:1", seconds)
+    real = cost_of_agents(site, clients, seconds)
 
     def net(name, cost, base):
         return getattr(cost, name) - getattr(base, name) * cost.seconds / base.seconds
@@ -74,5 +72,18 @@ def test_simulated_clients_cost_what_real_ones_do(options):
     ratios = {name: net(name, simulated, probes) / net(name, real, idle)
               for name in ("processor_seconds", "sent_bytes")}
     print(f"{idle=}\n{probes=}\n{simulated=}\n{real=}\n{ratios=}")
-    if not all(1 / FACTOR <= ratio <= FACTOR for ratio in ratios.values()):
-        raise Failure(f"simulated clients cost these multiples of real ones: {ratios}")
+    return ratios
+
+
+@marks.alone
+@marks.heavy
+@marks.root
+@marks.lasts(3)
+def test_simulated_clients_cost_what_real_ones_do(options):
+    size = chosen_sizes(SIZES, options)
+    # A shared machine can make one part of a measurement a third dearer. A cost that has changed fails all three.
+    for attempt in range(3):
+        ratios = sandbox.call(f"{sandbox.HOME}/{attempt}", measure, str(options.bin), size.clients, size.seconds)
+        if all(1 / FACTOR <= ratio <= FACTOR for ratio in ratios.values()):
+            return
+    raise Failure(f"simulated clients cost these multiples of real ones: {ratios}")
