@@ -67,6 +67,8 @@ extension AccidentScenario {
   private func clientDefect() -> String? {
     for client in clients {
       guard leader?.status(ofNode: client.nodeID) == Node.ready else { return "\(client.plan.name) is not ready" }
+      // A new leader keeps the record of a client that has changed its address, and turns the client away for a while.
+      guard client.client?.status.isRegistered == true else { return "\(client.plan.name) is not registered" }
       let known = client.client?.status.servers ?? []
       if Set(known) != Set(running.map(\.plan.rpcAddress)) { return "\(client.plan.name) lists \(known)" }
     }
