@@ -23,7 +23,9 @@ extension Heartbeats {
     // A server without a leader may only be cut off from the others, so its list takes none out of the memory.
     let kept = ServerList.unique(core.servers.listed + (leader.isEmpty ? core.persisted.servers : []))
     let remembered = Array(kept.prefix(ServerInfo.listCountMax))
-    if hasChanged || Set(remembered) != Set(core.persisted.servers) { core.remember(servers: remembered) }
+    guard hasChanged || Set(remembered) != Set(core.persisted.servers) else { return }
+    core.remember(servers: remembered)
+    core.status.servers = core.servers.listed
   }
 
   private static func text(_ list: [SocketAddress]) -> String { list.map(\.description).joined(separator: ",") }
