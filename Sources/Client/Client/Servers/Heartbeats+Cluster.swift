@@ -127,8 +127,9 @@ extension Heartbeats {
       return "it was recovered from this client's cluster"
     }
     if hasNewConfiguredServers { return mayBeAlive ? nil : "the operator named its servers" }
-    // The wiped servers may yet get their snapshot back, and the tasks with it.
-    guard other.cluster == core.persisted.cluster || !core.hasTasks else { return nil }
+    // A restore gives the same servers the cluster ID of the snapshot. Wiped ones may yet get the client's tasks back.
+    let isRestored = !other.raftCluster.isEmpty && other.raftCluster == core.persisted.raftCluster
+    guard other.cluster == core.persisted.cluster || isRestored || !core.hasTasks else { return nil }
     var otherServers = other.servers
     if isPredecessor(other, core) {
       // Lost servers that restart still list the recovered server, so it counts only if it follows their leader. The
