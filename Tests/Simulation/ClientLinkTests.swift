@@ -205,6 +205,21 @@ import Workload
     try story.wait("the other cluster", within: .seconds(5)) { other.server?.state.nodeCount == 1 }
   }
 
+  @Test func `a client that is sent to a silent server does not join a stranger at its former one's address`() throws {
+    let (story, _, other) = try twoClusters()
+    let plan = AgentPlan.ClientPlan(servers: [story.servers[0].plan.rpcAddress])
+    let idle = story.simulation.add(AgentPlan(name: "idle", host: AgentPlan.host(101), client: plan))
+    story.simulation.start(idle)
+    try story.wait("the second node") { idle.client?.status.isRegistered == true }
+    #expect(try story.request(idle, "PUT", "/v1/agent/servers?address=\(other.plan.rpcAddress)").status == 200)
+    story.run(.seconds(30))
+    let cluster = try #require(idle.client?.persisted.cluster)
+    // Its configured server is now the stranger.
+    story.simulation.crash(other)
+    #expect(try story.request(idle, "PUT", "/v1/agent/servers?address=10.0.0.77:4647").status == 500)
+    #expect(idle.client?.persisted.cluster == cluster)
+  }
+
   // MARK: Draining at shutdown
 
   private func drainingClient(in story: Story, ignoresSystemJobs: Bool = false) throws -> VirtualAgent {

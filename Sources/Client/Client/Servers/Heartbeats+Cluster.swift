@@ -14,10 +14,30 @@ extension Heartbeats {
   /// was recovered by mistake does not get the clients while the real leader restarts.
   private static let electionGracePeriod = Interval.seconds(15)
 
-  func mayChangeCluster(_ core: ClientCore) -> Bool { hasNewConfiguredServers && !core.hasTasks }
+  enum Redirection {
+    /// The client was started with other servers in its configuration.
+    case configuration
+    /// `node config -update-servers` has named these.
+    case command([SocketAddress])
+  }
 
-  /// The cluster ID that a request requires of the server; empty if any cluster is acceptable.
-  func wantedCluster(_ core: ClientCore) -> String { mayChangeCluster(core) ? "" : core.persisted.cluster }
+  /// Whether the operator has just sent the client to this address. A stranger may sit at one that is only remembered.
+  private func isRedirected(to address: SocketAddress, _ core: ClientCore) -> Bool {
+    switch redirection {
+    case nil: false
+    case .command(let named): named.contains(address)
+    case .configuration: (core.configuration.servers + resolved.flatMap(\.addresses)).contains(address)
+    }
+  }
+
+  func mayChangeCluster(at address: SocketAddress, _ core: ClientCore) -> Bool {
+    isRedirected(to: address, core) && !core.hasTasks
+  }
+
+  /// The cluster ID that a request requires of the server at `address`; empty if any cluster is acceptable.
+  func wantedCluster(at address: SocketAddress, _ core: ClientCore) -> String {
+    mayChangeCluster(at: address, core) ? "" : core.persisted.cluster
+  }
 
   /// Classifies a server's error.
   func failure(of address: SocketAddress, refusing text: String, _ core: ClientCore) -> ServerFailure {
@@ -26,16 +46,15 @@ extension Heartbeats {
     // of another cluster. A nomadd server of our own cluster would have put the cluster ID in its error.
     let isOtherCluster =
       core.status.isRegistered && HeartbeatRound.Kind.heartbeat.isFinal(text) && !core.isKnown(address)
-      && !hasNewConfiguredServers
-      && core.hasTasks
+      && !isRedirected(to: address, core) && core.hasTasks
       && (core.persisted.cluster.isEmpty || !text.contains(core.persisted.cluster))
     return ServerFailure(address: address, cause: isOtherCluster ? .otherCluster(nil) : .refusal(text))
   }
 
   /// Records the cluster of a server that has accepted the node. Nomad's servers send no cluster ID.
-  mutating func recordCluster(of response: NodeUpdateResponse, _ core: inout ClientCore) {
+  mutating func recordCluster(of response: NodeUpdateResponse, at address: SocketAddress, _ core: inout ClientCore) {
     let known = core.persisted
-    core.persisted.cluster = response.cluster.isEmpty ? wantedCluster(core) : response.cluster
+    core.persisted.cluster = response.cluster.isEmpty ? wantedCluster(at: address, core) : response.cluster
     if !response.raftCluster.isEmpty || core.persisted.cluster != known.cluster {
       core.persisted.move(toRaftCluster: response.raftCluster)
     }
@@ -43,7 +62,7 @@ extension Heartbeats {
     secretRefusals = 0
     core.persisted.isLockedOut = false
     core.persisted.joinedThrough = core.configuredEntries
-    hasNewConfiguredServers = false
+    redirection = nil
     core.persisted.acceptedAs = core.hostSignature
     core.persisted.isRefused = false
     if known != core.persisted { core.emit(.persistedStateChanged) }
@@ -126,7 +145,7 @@ extension Heartbeats {
     if isRecovery(other, core), !mayBeAlive || hasLostServers(core) {
       return "it was recovered from this client's cluster"
     }
-    if hasNewConfiguredServers { return mayBeAlive ? nil : "the operator named its servers" }
+    if isRedirected(to: address, core) { return mayBeAlive ? nil : "the operator named its servers" }
     // A restore gives the same servers the cluster ID of the snapshot. Wiped ones may yet get the client's tasks back.
     let isRestored = !other.raftCluster.isEmpty && other.raftCluster == core.persisted.raftCluster
     guard other.cluster == core.persisted.cluster || isRestored || !core.hasTasks else { return nil }

@@ -70,7 +70,7 @@ extension Heartbeats {
     }
     current.queue.removeFirst()
     current.asked.append(address)
-    let body = request(of: current, core)
+    let body = request(of: current, to: address, core)
     let call = core.call(
       current.kind.method.name, to: address, for: .heartbeat, within: ClientTiming.callTimeout, &effects
     ) { $0 += body }
@@ -79,7 +79,7 @@ extension Heartbeats {
     round = current
   }
 
-  private func request(of round: HeartbeatRound, _ core: ClientCore) -> [UInt8] {
+  private func request(of round: HeartbeatRound, to address: SocketAddress, _ core: ClientCore) -> [UInt8] {
     var write = WriteRequest(region: core.configuration.region)
     write.authToken = core.token
     // A first registration carries the introduction token, because servers that do not know the node reject its secret.
@@ -92,7 +92,7 @@ extension Heartbeats {
     case .heartbeat:
       NodeStatusUpdate(core.persisted.nodeID, status: round.nodeStatus).pack(with: write, into: &encoded)
     }
-    let cluster = wantedCluster(core)
+    let cluster = wantedCluster(at: address, core)
     let raftCluster = cluster.isEmpty ? "" : core.persisted.raftCluster
     let former = round.kind == .registration ? core.persisted.formerSecrets : []
     guard !cluster.isEmpty || wantsIdentity || !former.isEmpty else { return encoded }
@@ -162,7 +162,7 @@ extension Heartbeats {
       var reader = MessagePackReader(bytes.bytes)
       do throws(WireError) {
         let response = try NodeUpdateResponse(&reader)
-        recordCluster(of: response, &core)
+        recordCluster(of: response, at: address, &core)
         return succeed(kind, address, response, &core, &effects)
       } catch {
         failure = ServerFailure(address: address, cause: .call(.malformed))
@@ -183,7 +183,7 @@ extension Heartbeats {
       .debug, "client.rpc", "error performing RPC to server", ["error": failure.text, "rpc": kind.method.name])
     switch failure.cause {
     case .refusal(let text) where kind.isFinal(text):
-      guard kind == .heartbeat, address != core.servers.first, !mayChangeCluster(core) else {
+      guard kind == .heartbeat, address != core.servers.first, !mayChangeCluster(at: address, core) else {
         if !serversOnTrial.isEmpty { failTrial(round?.failures ?? [], outcome: "it keeps trying", &core) }
         endRound(&core, &effects)
         return handleFinalRefusal(kind, failure, text, &core, &effects)

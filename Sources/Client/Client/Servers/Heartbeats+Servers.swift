@@ -154,7 +154,7 @@ extension Heartbeats {
     hints = ServerList.unique(core.persisted.servers + hints)
     core.servers.replace(with: list)
     core.remember(servers: core.servers.listed)
-    hasNewConfiguredServers = true
+    redirection = .command(list)
     serversOnTrial = list
     restartRound(&core, &effects)
   }

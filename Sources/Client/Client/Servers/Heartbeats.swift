@@ -66,8 +66,8 @@ struct Heartbeats: Sendable {
   var hints: [SocketAddress] = []
   var nextResolve: Instant
   var nextRebalance: Instant
-  /// The operator has named other servers since the client last reached its cluster.
-  var hasNewConfiguredServers: Bool
+  /// How the operator has named other servers since the client last reached its cluster.
+  var redirection: Redirection?
   /// The servers that an operator has named, until a round has tried them.
   var serversOnTrial: [SocketAddress] = []
   /// The last server list that a server pushed, to recognise an older one that arrives later on the same session.
@@ -90,7 +90,7 @@ struct Heartbeats: Sendable {
     nextRebalance = core.now + ClientTiming.rebalanceMin + effects.random.interval(.zero, ClientTiming.rebalanceMin)
     // A client that has had servers may have tasks to look after, and waits for their return.
     joinDeadline = core.persisted.servers.isEmpty ? core.configuration.joinTimeMax.map { core.now + $0 } : nil
-    hasNewConfiguredServers = core.isReconfigured
+    redirection = core.isReconfigured ? .configuration : nil
     requestResolution(&core)
   }
 
