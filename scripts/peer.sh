@@ -5,6 +5,7 @@
 #   scripts/peer.sh postgresql 18.6 postgres     if the program is not named like its package
 #   scripts/peer.sh prometheus debian promtool   Debian's package, unpacked, because installing it would start a service
 #   scripts/peer.sh firewalld bookworm           a directory with that release's package and all that it lacks here
+#   scripts/peer.sh current-host 1               the directory of scripts/current-host.sh; a new number makes it anew
 #   scripts/peer.sh moto 5.2.7 moto_server pypi flask   from PyPI, with the further packages that follow
 #
 # If it has no way to install the program, it says so and exits with 77, which skips the test.
@@ -19,13 +20,16 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/nomadd
 prefix=$cache/$1-$2
 program=$prefix/bin/${3:-$1}
 [ "$2" != debian ] || program=$prefix/usr/bin/${3:-$1}
-case $2 in bookworm | trixie) program=$prefix/root ;; esac
+case $1-$2 in *-bookworm | *-trixie | current-host-*) program=$prefix/root ;; esac
 mkdir -p "$cache"
 # Tests run side by side, and several need the same program.
 exec 9>"$prefix.lock"
 flock 9
 if [ -x "$program" ]; then
   :
+elif [ "$1" = current-host ]; then
+  command -v mmdebstrap >/dev/null || lacks "A current host needs mmdebstrap, which \`scripts/deps.sh checks\` installs."
+  mkdir -p "$prefix" && "$(dirname "$0")/current-host.sh" "$program" >&2
 elif [ "$2" = debian ]; then
   mkdir -p "$prefix" && cd "$prefix"
   apt-get download --quiet "$1" >&2 || lacks "Debian's package $1 cannot be downloaded."

@@ -118,6 +118,8 @@ def run_in_sandbox(item, running, played):
     except subprocess.TimeoutExpired:
         process.kill()
         output = f"{process.communicate()[0] or ''}\nIt has not ended within {limit} s.\n"
+    if (group := sandbox.control_group(home)) and os.path.exists(group):
+        subprocess.run(["find", group, "-type", "d", "-delete"])
     pathlib.Path(home, "test.log").write_text(f"{item.nodeid}\n{output}")
     played += steps.recorded(home)
     if (used := pathlib.Path(home, "processor-seconds")).exists():

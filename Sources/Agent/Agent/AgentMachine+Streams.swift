@@ -157,33 +157,29 @@ extension AgentMachine {
 
   private mutating func forwardChunks(_ id: HTTPRequestID) {
     guard let stream = exchanges.stream(of: id) else { return }
+    var chunks = stream.chunks
     var offset = 0
-    while offset < stream.bytes.count {
-      var reader = MessagePackReader(stream.bytes.bytes, at: offset)
-      let piece: StreamChunk
-      do throws(WireError) {
-        try reader.requireCompleteChunk()
-        piece = try StreamChunk(&reader)
-      } catch {
-        if error == .truncated, stream.bytes.count - offset <= Self.chunkBytesMax { break }
-        return end(id, .init(text: "msgpack decode error: \(error)"))
+    while let piece = chunks.next(in: stream.bytes, at: &offset, of: stream.form) {
+      switch piece {
+      case .failure(let failure): return end(id, failure)
+      case .part(let range): forward(stream.bytes.bytes(range), id)
+      case .payload(let bytes) where stream.form == .list: received(listPiece: bytes, id)
+      case .payload(let bytes): forward(bytes.bytes, id)
       }
-      if let error = piece.error { return end(id, error) }
-      offset = reader.offset
-      guard stream.form != .list else {
-        received(listPiece: piece.payload, id)
-        continue
-      }
-      // `stream` is a copy from before the loop, and an earlier iteration may have sent the headers since.
-      if case .body(let headers, _) = stream.form, !stream.hasSentHeaders,
-        exchanges.stream(of: id)?.hasSentHeaders == false
-      {
-        beginStreaming(id, headers)
-      }
-      writtenConnections.insert(id.connection)
-      http.stream(id, piece.payload, at: now.instant, effects: &effects)
     }
-    if offset > 0 { exchanges.updateStream(of: id) { $0.bytes = Array(stream.bytes[offset...]) } }
+    guard offset > 0 else { return }
+    exchanges.updateStream(of: id) {
+      $0.bytes = Array(stream.bytes[offset...])
+      $0.chunks = chunks
+    }
+  }
+
+  private mutating func forward(_ payload: RawSpan, _ id: HTTPRequestID) {
+    if let stream = exchanges.stream(of: id), !stream.hasSentHeaders, case .body(let headers, _) = stream.form {
+      beginStreaming(id, headers)
+    }
+    writtenConnections.insert(id.connection)
+    http.stream(id, borrowing: payload, at: now.instant, effects: &effects)
   }
 
   /// Ends a streamed response in the way that its `APIStream.Form` requires.
@@ -198,7 +194,7 @@ extension AgentMachine {
     if let error, !stream.hasSentHeaders { return respond(id, stream.context, Self.answer(error, stream.form)) }
     switch stream.form {
     // After an error the body must not look complete. Event subscribers, however, expect a clean end and reconnect.
-    case .body where error != nil && stream.method != .eventStream: abortStreaming(id)
+    case .body where (error != nil && stream.method != .eventStream) || stream.chunks.isInPayload: abortStreaming(id)
     case .body(let headers, _):
       // An empty file has no chunks, so the headers may not have been sent yet.
       if !stream.hasSentHeaders { beginStreaming(id, headers) }
@@ -295,9 +291,6 @@ extension AgentMachine {
   private static let backlogMax = 1 << 20
   /// With more input than this waiting for its receiver, no more is read from a WebSocket or an upload.
   private static let inputMax = 256 << 10
-
-  /// The largest chunk of a stream, which is one line of events or one element of a list.
-  private static let chunkBytesMax = 512 << 20
 
   /// Whether the I/O layer must report backlogs.
   public var needsBacklogReports: Bool {

@@ -108,6 +108,7 @@ struct HTTPStream {
   var isPaused = false
   /// Bytes from the source that have not been passed on yet.
   var bytes: [UInt8] = []
+  var chunks = ChunkSplitter()
   /// The announced digest of a snapshot's archive, and the digest of its bytes so far.
   var digests: (expected: String, running: IncrementalSHA256)?
   var list = ListTransfer()

@@ -25,13 +25,13 @@ public struct PrivateFirewall: Equatable, Sendable {
   private let network: PrivateNetwork
   private let subnet: PrivateNetwork.Subnet
   /// The ports of the host that the network may reach.
-  public var admitted = Set(HostPort.both(53))
+  public var admitted = Set(HostPort.both(53) + [HostPort(Int(DirectOffer.port), .tcp)])
   /// The ports of the host that only the network may reach.
   public var hidden: Set<HostPort> = []
   /// The public ports of the host's tasks, which its other tasks may reach in spite of ufw. Only IPv4 counts.
   public var published: Set<SocketAddress> = []
   /// The `rules` of a `ServicePlan`.
-  public var services = ""
+  public var services = ServiceRules()
 
   /// The input of `nft -f` that removes the table if it exists.
   public static let removal = "table inet nomadd {}\ndelete table inet nomadd\n"
@@ -45,12 +45,29 @@ public struct PrivateFirewall: Equatable, Sendable {
   }
 
   /// The input of `nft -f` that replaces the table in one step; nil if `ruleset` shows that it is current.
-  ///
+  public func script(replacing ruleset: String) -> String? {
+    let (sets, mark) = marked
+    if ruleset.contains("elements = { \(mark) }") { return nil }
+    return Self.removal + "table inet nomadd {\n" + chains + sets.map(\.declaration).joined() + "}\n"
+  }
+
+  /// What makes this table of the former one; nil if they differ in their rules, and `script` is needed.
+  public func changes(from former: PrivateFirewall) -> ElementChanges? {
+    chains == former.chains ? ElementChanges(from: former.marked.sets, to: marked.sets) : nil
+  }
+
+  /// The sets, and one more with a checksum of the whole table. It covers the rules, so that an upgrade replaces them.
+  private var marked: (sets: [ElementSet], mark: ElementSet.Value) {
+    let bytes = Array((chains + services.sets.map(\.declaration).joined()).utf8)
+    let mark = ElementSet.Value.mark(CRC32.checksum(bytes.bytes))
+    return (services.sets + [ElementSet("checksum", "mark", [.init(mark)])], mark)
+  }
+
   /// Engines and CNI plugins masquerade whatever leaves their bridge. Only the first translation of a connection
   /// counts, so translating its source to itself lets the receiver see the task's address.
   ///
   /// A hidden port gets the replies to what it has sent, but a stranger who came before it was hidden is cut off.
-  public func script(replacing ruleset: String) -> String? {
+  private var chains: String {
     let list = { (ports: Set<HostPort>) in
       "{ \(ports.map { "\($0.transport.rawValue) . \($0.number)" }.sorted().joined(separator: ", ")) }"
     }
@@ -58,15 +75,14 @@ public struct PrivateFirewall: Equatable, Sendable {
     let port = "meta l4proto { tcp, udp } meta l4proto . th dport"
     let places = published.filter { if case .v4 = $0.host { true } else { false } }.map { "\($0.host) . \($0.port)" }
     let toPublished = "meta l4proto { tcp, udp } ip daddr . th dport { \(places.sorted().joined(separator: ", ")) }"
-    let table = """
-      table inet nomadd {
+    let fixed = """
         chain guard {
           type filter hook prerouting priority raw
           iifname "\(PrivateDevice.tunnel)" ip daddr != \(subnet) drop
           iifname \(own) accept
           iifname "lo" accept
           ip saddr \(network) drop
-          ip daddr \(network) drop MARK
+          ip daddr \(network) drop
         }
         chain ports {
           type filter hook input priority filter - 1
@@ -84,11 +100,7 @@ public struct PrivateFirewall: Equatable, Sendable {
         }
 
       """
-    // The mark covers the rules themselves, so that an upgrade replaces them.
-    let bytes = Array((table + services).utf8)
-    let mark = "comment \"nomadd \(CRC32.checksum(bytes.bytes))\""
-    if ruleset.contains(mark) { return nil }
-    return Self.removal + table.split(separator: "MARK").joined(separator: mark) + services + "}\n"
+    return fixed + services.chains
   }
 
   /// What ufw and other users of iptables must let through, as `iptables -S` prints it after `-A`.

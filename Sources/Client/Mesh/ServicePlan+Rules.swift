@@ -1,6 +1,12 @@
 import Base
 import Workload
 
+/// The chains of a `ServicePlan`, and the sets that they read. An instance on another node changes only the sets.
+public struct ServiceRules: Equatable, Sendable {
+  var chains = ""
+  var sets: [ElementSet] = []
+}
+
 /// The plan in the language of nftables. Only numbers and parsed addresses get into the text.
 extension ServicePlan {
   /// The set in which the rules note the source, destination and port of what they refuse.
@@ -9,15 +15,18 @@ extension ServicePlan {
   private static let bridges = "{ \"\(PrivateDevice.groups)\", \"\(PrivateDevice.containers)\" }"
   private static let transports = "meta l4proto { tcp, udp }"
 
-  /// The sets and chains for `PrivateFirewall.services`.
-  public var rules: String {
+  /// For `PrivateFirewall.services`.
+  public var rules: ServiceRules {
     // The chains of a replaced table run for a moment after its maps were emptied, and would refuse everything. They
     // tell that by this map, which comes first, and then only drop new connections, whose packets are sent again.
-    var refuse = Self.collection("map current", "nf_proto : verdict", ["ipv4 : goto answer", "ipv6 : goto answer"])
+    var refuse = "  map current { type nf_proto : verdict; elements = { ipv4 : goto answer, ipv6 : goto answer }; }\n"
     refuse += Self.chain("refuse", ["meta nfproto vmap @current", "ct state established accept", "drop"])
     // ICMP is rate-limited, so TCP gets a reset. One stray packet must not end a connection.
     refuse += Self.chain("answer", ["ct state invalid drop", "meta l4proto tcp reject with tcp reset", "reject"])
-    return refuse + Self.downloads + (pool.map(translation) ?? "") + (input.directory.isClosed ? separation : "")
+    var sets: [ElementSet] = []
+    let translation = pool.map { self.translation(in: $0, &sets) } ?? ""
+    let separation = input.directory.isClosed ? self.separation(&sets) : ""
+    return ServiceRules(chains: refuse + Self.downloads + translation + separation, sets: sets)
   }
 
   /// The kernel sees where a download really goes, after any redirect, submodule or change of a name's address.
@@ -32,25 +41,29 @@ extension ServicePlan {
       ])
   }
 
-  private func translation(in pool: ServicePool) -> String {
-    var text = ""
-    var services: [String] = []
-    for (number, route) in routes.enumerated() {
-      guard let address = route.address, let first = route.targets.first else { continue }
-      let choices = route.targets.enumerated().map { "\($0.offset) : \($0.element)" }
-      let target = choices.count == 1 ? first : "numgen random mod \(choices.count) map \(Self.list(choices))"
-      text += Self.chain("service\(number)", ["dnat ip to \(target)"])
-      services.append("\(address) : goto service\(number)")
+  /// The map `targetN` has the Nth instance of each service. Its rule takes one in N connections, and is passed over
+  /// for a service with fewer instances. So each gets the same share, and the rules need not know how many there are.
+  private func translation(in pool: ServicePool, _ sets: inout [ElementSet]) -> String {
+    var places = 4
+    while routes.contains(where: { $0.targets.count > places }) { places *= 2 }
+    var elements = [[ElementSet.Element]](repeating: [], count: places)
+    for route in routes {
+      guard let address = route.address else { continue }
+      for (place, target) in route.targets.enumerated() {
+        elements[place].append(.init(.address(address), to: .address(target)))
+      }
     }
-    text += Self.collection("map services", "ipv4_addr : verdict", services)
+    sets += elements.enumerated().map { ElementSet("target\($0 + 1)", "ipv4_addr : ipv4_addr", $1) }
+    let choices = (1...places).reversed().map {
+      ($0 == 1 ? "" : "numgen random mod \($0) == 0 ") + "dnat ip to ip daddr map @target\($0)"
+    }
+    var text = Self.chain("choose", choices + ["goto refuse"])
     for hook in ["prerouting", "output"] {
-      text += Self.chain(
-        "stable_\(hook)",
-        ["type nat hook \(hook) priority -110", "ip daddr vmap @services", "ip daddr \(pool) goto refuse"])
+      text += Self.chain("stable_\(hook)", ["type nat hook \(hook) priority -110", "ip daddr \(pool) goto choose"])
     }
     // The reply of a task that has reached itself, or an unseen neighbour, must come back through the host.
     let local = Set(routes.flatMap(\.targets)).intersection(callers.keys)
-    text += Self.collection("set same", "ipv4_addr . ipv4_addr", local.map { "\($0) . \($0)" })
+    sets.append(ElementSet("same", "ipv4_addr . ipv4_addr", local.map { .init(.address($0), .address($0)) }))
     let detour = input.seesNeighbours ? "ip saddr . ip daddr @same" : "ip daddr \(input.subnet)"
     return text
       + Self.chain(
@@ -65,7 +78,7 @@ extension ServicePlan {
   }
 
   /// The decision comes before any translation, because a refusal from a bridge is not translated back.
-  private var separation: String {
+  private func separation(_ sets: inout [ElementSet]) -> String {
     let access = Separation(self)
     var text = "  set \(Self.refusedSet) { type ipv4_addr . ipv4_addr . inet_service; flags dynamic, timeout; "
     text += "timeout 15s; size 256; }\n"
@@ -76,20 +89,25 @@ extension ServicePlan {
       jobs.isEmpty ? "" : "ip saddr \(Self.list(jobs.flatMap { access.callers[$0] ?? [] })) accept"
     }
     // Destinations that admit the same jobs share a chain, so the text does not grow with the product of both.
-    var verdicts: [Set<JobKey>: String] = [:]
-    let audiences = Set(access.ports.values).union(access.addresses.values).map { (jobs: $0, rule: accept($0)) }
+    var verdicts: [Set<JobKey>: ElementSet.Value] = [:]
+    let audiences = Set(access.ports.values).union(access.addresses.values).union([[]])
+      .map { (jobs: $0, rule: accept($0)) }
     for (number, audience) in audiences.sorted(by: { $0.rule < $1.rule }).enumerated() {
       text += Self.chain("callers\(number)", [audience.rule, "goto forbid"])
-      verdicts[audience.jobs] = "goto callers\(number)"
+      verdicts[audience.jobs] = .chain("callers\(number)")
     }
-    func key(_ port: Separation.Port) -> String? { UInt16(exactly: port.number).map { "\(port.address) . \($0)" } }
-    let ports = access.ports.compactMap { port, jobs in key(port).map { "\($0) : \(verdicts[jobs] ?? "drop")" } }
-    let addresses = access.addresses.filter { !$0.value.isEmpty }.map { "\($0.key) : \(verdicts[$0.value] ?? "drop")" }
-    text += Self.collection("map task_ports", "ipv4_addr . inet_service : verdict", ports)
-    text += Self.collection("map tasks", "ipv4_addr : verdict", addresses)
-    text += Self.collection("set nodes", "ipv4_addr", subnets.values.map { "\($0.node)" })
-    text += Self.collection("set hosts", "ipv4_addr", Array(access.hosts))
-    text += Self.collection("set public_ports", "ipv4_addr . inet_service", access.publicPorts.compactMap(key))
+    func element(_ port: Separation.Port, to verdict: ElementSet.Value? = nil) -> ElementSet.Element? {
+      UInt16(exactly: port.number).map { .init(.address(port.address), .port($0), to: verdict) }
+    }
+    let ports = access.ports.compactMap { element($0, to: verdicts[$1]) }
+    let tasks = access.addresses.filter { !$0.value.isEmpty }.map { ElementSet.Element(.address($0), to: verdicts[$1]) }
+    sets += [
+      ElementSet("task_ports", "ipv4_addr . inet_service : verdict", ports),
+      ElementSet("tasks", "ipv4_addr : verdict", tasks),
+      ElementSet("nodes", "ipv4_addr", subnets.values.map { .init(.address("\($0.node)")) }),
+      ElementSet("hosts", "ipv4_addr", access.hosts.map { .init(.address($0)) }),
+      ElementSet("public_ports", "ipv4_addr . inet_service", access.publicPorts.compactMap { element($0) }),
+    ]
 
     let port = "\(Self.transports) ip daddr . th dport"
     let monitors = accept(access.holders(of: .jobs))
@@ -127,9 +145,5 @@ extension ServicePlan {
 
   private static func chain(_ name: String, _ rules: [String]) -> String {
     "  chain \(name) {\n\(rules.filter { !$0.isEmpty }.map { "    \($0)\n" }.joined())  }\n"
-  }
-
-  private static func collection(_ name: String, _ type: String, _ elements: [String]) -> String {
-    "  \(name) { type \(type); \(elements.isEmpty ? "" : "elements = \(list(elements)); ")}\n"
   }
 }

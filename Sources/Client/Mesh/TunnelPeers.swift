@@ -65,6 +65,9 @@ public struct TunnelPeers: Sendable {
   /// Whether no other node has a tunnel.
   public var isEmpty: Bool { peers.isEmpty }
 
+  /// The addresses of the peers that have answered the last probe.
+  public var answering: [IPAddress] { peers.filter { $0.missedRounds == 0 }.map(\.subnet.node) }
+
   /// Whether `attributes` names a peer whose probes fail.
   public var hasBrokenPath: Bool { peers.contains { max($0.missedRounds, $0.narrowRounds) >= Self.roundsToReport } }
 

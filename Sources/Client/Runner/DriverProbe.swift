@@ -1,5 +1,6 @@
 import Base
 import Client
+import Glibc
 import HTTP
 import Reactor
 import Wire
@@ -17,6 +18,8 @@ final class DriverProbe {
   private var isPodman = false, isRootless = false
   /// Podman's version header in the last ping response.
   private var podmanVersion: String?
+  /// Whether the engine's containers are known to be outside the limit of all tasks' memory.
+  private(set) var escapesSharedLimit = false
   private let settings: DockerSettings
   private let store: DockerStore
   private var timer: DelayedCall?
@@ -118,6 +121,8 @@ final class DriverProbe {
     ]
     details = texts.map { NodeAttribute("driver.docker.\($0.0)", $0.1) }
     for (name, isSet) in flags where isSet { details.append(NodeAttribute("driver.docker.\(name)", "true")) }
+    escapesSharedLimit =
+      getuid() == 0 && info["CgroupDriver"] != nil && (store.cgroupParent == nil || info["MemoryLimit"]?.bool == false)
     health = "Healthy"
     if isRootless { health += "; rootless, so privileged ports cannot be published" }
     if info["MemoryLimit"]?.bool == false || isRootless && !ControlGroup.isUnified {

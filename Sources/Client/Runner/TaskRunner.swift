@@ -80,6 +80,7 @@ public final class TaskRunner {
   private let images: ImageStore
   /// The blobs of pushed images.
   public var blobs: BlobStore { images.blobs }
+  var directLinks: DirectLinks { blobs.links }
   /// Fetches images ahead of their tasks.
   public private(set) lazy var prefetcher = ImagePrefetcher(images)
   private let standby: StandbyLogger
@@ -142,6 +143,8 @@ public final class TaskRunner {
     images = ImageStore(settings, on: loop)
     privateNetwork = try PrivateNetworkShell(settings, on: loop)
     hooks.privateNetwork = privateNetwork
+    usage.report = report
+    privateNetwork?.directLinks = images.blobs.links
     privateNetwork?.tasks = { [unowned self] in tasks.mapValues(\.processes) }
     images.garbageCollector.expected = { [unowned self] in
       Set((Array(tasks.keys) + awaitingConfig.keys).map(ContainerRequest.name))
@@ -156,6 +159,9 @@ public final class TaskRunner {
     diskWatch.check()
     memory.update()
   }
+
+  /// Whether containers are known to be outside the limit of all tasks' memory.
+  public var containersEscapeSharedLimit: Bool { probe?.escapesSharedLimit == true }
 
   /// Puts the tasks that start from now on into this subnet of the private network.
   public func use(_ subnet: PrivateNetwork.Subnet) {

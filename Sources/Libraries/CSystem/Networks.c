@@ -88,20 +88,20 @@ long csystem_network_read(const char *path, const char *file, void *buffer, long
 
 struct opening {
   const char *path;
-  int family, result;
+  int family, type, protocol, result;
 };
 
 static void *open_in_namespace(void *argument) {
   struct opening *opening = argument;
   opening->result = csystem_network_enter(opening->path);
   if (opening->result < 0) return NULL;
-  int handle = socket(opening->family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  int handle = socket(opening->family, opening->type | SOCK_NONBLOCK | SOCK_CLOEXEC, opening->protocol);
   opening->result = handle < 0 ? -errno : handle;
   return NULL;
 }
 
-int csystem_network_socket(const char *path, int family) {
-  struct opening opening = {.path = path, .family = family};
+int csystem_network_socket(const char *path, int family, int type, int protocol) {
+  struct opening opening = {.path = path, .family = family, .type = type, .protocol = protocol};
   pthread_t thread;
   int error = pthread_create(&thread, NULL, open_in_namespace, &opening);
   if (!error) error = pthread_join(thread, NULL);

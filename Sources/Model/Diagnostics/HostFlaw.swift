@@ -7,6 +7,7 @@ public enum HostFlaw: String, CaseIterable, Sendable {
   case noEngine = "engine"
   case noNetworkPlugins = "cni"
   case unsynchronizedClock = "clock"
+  case noSharedLimit = "cgroups"
 
   /// The node attribute, with a value such as `cni,clock`. It is absent on a host without flaws.
   public static let attribute = "unique.nomadd.flaws"
@@ -21,6 +22,8 @@ public enum HostFlaw: String, CaseIterable, Sendable {
     case .unsynchronizedClock:
       "The clock is not synchronized, and certificates depend on it; install an NTP client such as "
         + "systemd-timesyncd, and run 'timedatectl set-ntp true'."
+    case .noSharedLimit:
+      "Containers can take the agent's memory; run the engine as root, on cgroups v2 with the memory controller."
     }
   }
 

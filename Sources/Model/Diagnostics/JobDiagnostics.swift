@@ -177,7 +177,7 @@ struct JobDiagnostics {
     }
     diagnostic.deploymentID = taskProblem.allocation.deploymentID?.description ?? ""
     diagnostic.since = taskProblem.since.unixMilliseconds
-    diagnostic.remedy = taskProblem.remedy
+    diagnostic.remedy = taskProblem.remedy(in: job)
     let all = max(count, group.count ?? group.live + (group.unreplacedFailures?.count ?? 0))
     var extent = count == all ? "All \(all) instances are affected." : "This affects \(count) of \(all) instances."
     if all == 1 { extent = "" }
@@ -232,8 +232,9 @@ struct JobDiagnostics {
     var diagnostic = observed.diagnostic(.outOfMemory, .warning, kill.summary)
     kill.attach(to: &diagnostic)
     diagnostic.since = kill.lastAt.unixMilliseconds
-    diagnostic.cause = sentences(kill.detail, "It is running again.")
-    diagnostic.remedy = kill.remedy
+    let outcome = kill.isOfWorker ? "The kernel has killed one of its processes." : "It is running again."
+    diagnostic.cause = sentences(kill.detail, outcome)
+    diagnostic.remedy = kill.remedy(in: job)
     diagnostic.actions.append(diagnostic.edit)
     return diagnostic
   }
@@ -444,7 +445,7 @@ struct JobDiagnostics {
     }
     if let taskProblem = taskProblems.first(where: { !$0.isWaiting }) {
       diagnostic.cause = sentences(taskProblem.summary, taskProblem.detail)
-      diagnostic.remedy = taskProblem.remedy
+      diagnostic.remedy = taskProblem.remedy(in: job)
       taskProblem.attach(to: &diagnostic)
     }
     if !job.isParameterized {

@@ -104,12 +104,17 @@ extension PeriodicSchedule.Launch {
 }
 
 extension JobOutline {
+  /// Whether `nomad deploy` has made the job of a Compose file.
+  var isCompose: Bool {
+    guard let details, let source = details.source, source.format == "json" else { return false }
+    // It records the commit if it knows one, and submits a Compose file as JSON, with this key in `meta`.
+    return source.hasCommit || details.job.specification.definition[json: \.meta][JobAccess.metaKey] != nil
+  }
+
   /// The subcommand that releases the job again, with its options.
   var releaseWords: [String] {
-    guard let details, let source = details.source else { return ["job run"] }
-    // `nomad deploy` records the commit if it knows one, and submits a Compose file as JSON, with this key in `meta`.
-    let isConverted = details.job.specification.definition[json: \.meta][JobAccess.metaKey] != nil
-    if source.format == "json", source.hasCommit || isConverted { return ["deploy", "-name=" + key.id.forShell] }
+    guard let source = details?.source else { return ["job run"] }
+    if isCompose { return ["deploy", "-name=" + key.id.forShell] }
     return [source.hasCommit ? "deploy" : "job run"] + source.runOptions
   }
 }

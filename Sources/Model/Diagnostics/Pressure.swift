@@ -123,7 +123,9 @@ public struct Pressure: Hashable, Sendable {
     addFull(.volume, "The volume \(volumeName)", remedy: volumeRemedy) {
       "Its file system has used \($0) of its space or its inodes."
     }
-    let imageRemedy = "Delete unused images, as with 'docker image prune -a', or enlarge that file system."
+    let imageRemedy =
+      "Delete unused images and the build cache, with 'docker image prune -a' and 'docker builder prune -a', or "
+      + "enlarge that file system."
     addFull(.engine, "Docker's disk", remedy: imageRemedy) {
       "Its data root has used \($0) of its space or its inodes."
     }

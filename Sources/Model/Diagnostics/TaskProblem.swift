@@ -111,13 +111,24 @@ final class TaskProblem {
     return found
   }
 
-  /// An OOM kill within `longestProbation`, even if the task has recovered.
+  private static let killDetail = Array("oom_killed".utf8)
+
+  /// An OOM kill within `longestProbation`, even if the task has recovered, or has lost only one of its processes.
   static func recentMemoryKill(in allocation: Allocation, at now: ScanClock) -> TaskProblem? {
-    guard now - allocation.modifyTime <= longestProbation, let taskProblem = last(in: allocation),
-      case .exit(let event) = taskProblem.problem, event.details["oom_killed"] == "true"
-    else { return nil }
-    return now - taskProblem.lastAt <= longestProbation ? taskProblem : nil
+    guard now - allocation.modifyTime <= longestProbation else { return nil }
+    let kills = allocation.taskStates().compactMap { name, state -> TaskProblem? in
+      // Searching the bytes spares decoding the events of most tasks. A node can report any names.
+      guard state.events.bytes.firstRange(of: killDetail) != nil,
+        allocation.group?.tasks.contains(where: { $0.name == name }) == true,
+        let event = state.decodedEvents().last(where: { $0.details["oom_killed"] == "true" })
+      else { return nil }
+      return TaskProblem(allocation, name, .exit(event), .failed, at: event.time)
+    }
+    return kills.filter { now - $0.lastAt <= longestProbation }.max { $0.lastAt < $1.lastAt }
   }
+
+  /// Whether the kernel has killed a process of a task that has gone on.
+  var isOfWorker: Bool { if case .exit(let event) = problem { event.type == TaskEventType.driver } else { false } }
 
   private init(_ allocation: Allocation, _ task: String, _ problem: Problem, _ phase: Phase, at time: WallTime) {
     self.allocation = allocation
@@ -322,7 +333,8 @@ final class TaskProblem {
       return "The host has run out of memory. The task had not reached its own limit."
     case .exit(let event) where event.details["oom_killed"] == "true":
       let resources = allocation.resources()?.tasks[task]
-      return resources.map { "Its limit is \(max($0.memoryMB, $0.memoryMaxMB)) MB." } ?? ""
+      let hardLimit = allocation.group?.tasks.first { $0.name == task }?.config["memory_hard_limit"]?.integer ?? 0
+      return resources.map { "Its limit is \(hardLimit > 0 ? hardLimit : max($0.memoryMB, $0.memoryMaxMB)) MB." } ?? ""
     case .exit(let event) where event.isHostFault: return "The engine has stopped or restarted."
     case .exit(let event):
       switch event.details["exit_code"] {
@@ -334,8 +346,13 @@ final class TaskProblem {
     }
   }
 
-  var remedy: String {
+  /// For a Compose application, it names the keys of that file.
+  func remedy(in job: JobOutline) -> String {
     switch problem {
+    case .exit(let event) where event.details["host_memory"] != nil && job.isCompose:
+      "Set mem_reservation of that node's services to what they use, give them a mem_limit, or add memory to the host."
+    case .exit(let event) where event.details["oom_killed"] == "true" && job.isCompose:
+      "Raise mem_limit of \(task) in the Compose file and deploy it, or make it use less."
     case .exit(let event) where event.details["host_memory"] != nil:
       "Set the memory of that node's tasks to what they use, lower their memory_max, or add memory to the host."
     case .exit(let event) where event.details["oom_killed"] == "true": "Raise its memory, or make it use less."

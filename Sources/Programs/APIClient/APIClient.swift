@@ -33,9 +33,10 @@ package struct APIClient {
   }
 
   /// A client whose next read takes these along, so that they cost no round trip of their own when they are made.
-  package func expecting(_ reads: [(path: String, query: [Parameter])]) -> APIClient {
+  /// `maker` is the client that will make them, if that is another.
+  package func expecting(_ reads: [(path: String, query: [Parameter])], of maker: APIClient? = nil) -> APIClient {
     var client = self
-    client.nextTargets = reads.map { request("GET", $0.path, $0.query).target }
+    client.nextTargets += reads.map { (maker ?? self).request("GET", $0.path, $0.query).target }
     return client
   }
 

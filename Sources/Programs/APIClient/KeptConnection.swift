@@ -12,8 +12,6 @@ package final class KeptConnection {
     /// A forked child must not share its parent's connection.
     let process = getpid()
     let since: Duration
-    /// The responses to reads that were sent ahead, by the bytes of their requests.
-    var responses: [[UInt8]: HTTPResponse] = [:]
 
     func leads(where request: OutgoingRequest) -> Bool {
       address == request.address && tls == request.tls && tunnel === request.tunnel && process == getpid()
@@ -21,6 +19,8 @@ package final class KeptConnection {
   }
 
   private var idle: Idle?
+  /// The responses to reads that were sent ahead, each with the bytes of its request. Each serves once.
+  private var ahead: (responses: [(request: [UInt8], response: HTTPResponse)], since: Duration)?
   private let now: () -> Duration
 
   /// Far below the time after which proxies close an idle connection, so that no write meets that moment.
@@ -34,11 +34,16 @@ package final class KeptConnection {
   /// A `Transport`. If the other end has closed the connection meanwhile, a read is repeated on a new one.
   package func send(_ request: OutgoingRequest, _ sink: (([UInt8]) -> Void)?) throws(TransportError) -> HTTPResponse {
     if let kept = idle, !kept.leads(where: request) || now() - kept.since >= Self.idleTimeMax { idle = nil }
-    if request.method == "GET", sink == nil {
-      if !request.nextTargets.isEmpty, let kept = idle.take() { idle = readAhead(request, over: kept) }
-      if let response = idle?.responses.removeValue(forKey: request.encoded()) { return response }
+    // No read may miss an earlier write.
+    let isRead = request.method == "GET" && sink == nil
+    if !isRead || idle == nil || ahead.map({ now() - $0.since >= Self.idleTimeMax }) == true { ahead = nil }
+    if isRead, !request.nextTargets.isEmpty, let kept = idle.take() { idle = readAhead(request, over: kept) }
+    if let responses = ahead?.responses, case let bytes = request.encoded(),
+      let index = responses.firstIndex(where: { $0.request == bytes })
+    {
+      ahead?.responses.remove(at: index)
+      return responses[index].response
     }
-    // Any other request ends the responses that are left, so that no read misses an earlier write.
     if let idle = idle.take(), idle.connection.prepareReuse(for: request) {
       do { return try send(request, over: idle.connection, sink) } catch {
         guard request.method == "GET", idle.connection.mayHaveBeenStale else { throw error }
@@ -50,6 +55,7 @@ package final class KeptConnection {
   /// Sends the request with its `nextTargets`. Nil unless all are answered. Each is then made on its own, and reports
   /// its own failure.
   private func readAhead(_ request: OutgoingRequest, over kept: Idle) -> Idle? {
+    ahead = nil
     var read = request
     read.timeouts.read = min(request.timeouts.read ?? .max, Self.readAheadTimeout)
     let reads = ([request.target] + request.nextTargets).map { target in
@@ -58,15 +64,14 @@ package final class KeptConnection {
     }
     var pipeline = RequestPipeline(over: kept.connection)
     guard kept.connection.prepareReuse(for: read), (try? pipeline.send(reads)) != nil else { return nil }
-    var responses: [[UInt8]: HTTPResponse] = [:]
+    var responses: [(request: [UInt8], response: HTTPResponse)] = []
     for read in reads {
       guard let response = try? pipeline.receive() else { return nil }
-      responses[read.encoded()] = response
+      responses.append((read.encoded(), response))
     }
     guard pipeline.isOpen else { return nil }
-    return Idle(
-      connection: kept.connection, address: kept.address, tls: kept.tls, tunnel: kept.tunnel, since: now(),
-      responses: responses)
+    ahead = (responses, now())
+    return Idle(connection: kept.connection, address: kept.address, tls: kept.tls, tunnel: kept.tunnel, since: now())
   }
 
   private func send(_ request: OutgoingRequest, over connection: AgentConnection, _ sink: (([UInt8]) -> Void)?)

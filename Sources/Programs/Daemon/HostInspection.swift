@@ -45,7 +45,9 @@ package struct HostInspection {
 extension AgentShell {
   /// Keeps the node's attribute current. Only a change reaches the servers.
   func reportHostFlaws() {
-    guard let flaws = inspection?.flaws(), flaws != reportedFlaws else { return }
+    guard var flaws = inspection?.flaws() else { return }
+    if runner?.containersEscapeSharedLimit == true { flaws.append(.noSharedLimit) }
+    guard flaws != reportedFlaws else { return }
     reportedFlaws = flaws
     let text = flaws.map(\.rawValue).joined(separator: ",")
     agent.setAttributes(text.isEmpty ? [] : [NodeAttribute(HostFlaw.attribute, text)], of: .flaws, at: loop.moment)

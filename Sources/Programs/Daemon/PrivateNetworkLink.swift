@@ -96,7 +96,7 @@ final class PrivateNetworkLink {
   private func takeCatalog() {
     guard let due = catalogDeadline, due <= shell.loop.now, let discovery = shell.discovery else { return }
     catalogRevision = discovery.machine.revision
-    // The whole table is made anew, so the changes of a large catalog come together.
+    // The whole plan is made anew, so the changes of a large catalog come together.
     catalogAllowedAt = shell.loop.now + min(Interval.microseconds(200) * discovery.machine.rowCount, .seconds(1))
     network.setCatalog(discovery.machine.shards ?? [], servers: shell.agent.client?.status.servers.map(\.host) ?? [])
   }

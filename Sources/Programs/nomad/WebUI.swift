@@ -116,12 +116,23 @@ enum WebUI {
 extension Invocation {
   var showsHints: Bool { !["0", "f", "false"].contains(environment("NOMAD_CLI_SHOW_HINTS")?.lowercased() ?? "") }
 
+  private func printsUILink(_ client: APIClient) -> Bool {
+    showsHints && !client.address.isSocket && client.tunnel == nil
+  }
+
+  /// A client whose next read takes that of `printUILink` along.
+  func expectingUILink(_ client: APIClient) -> APIClient {
+    var agent = client
+    agent.namespace = ""
+    return printsUILink(client) && !wantsJSONOrTemplate ? client.expecting([("/v1/agent/self", [])], of: agent) : client
+  }
+
   /// Prints a link to the matching UI page, if the agent has the UI and CLI hints enabled. `onNomadd` prints
   /// further hints, which do not apply to Nomad's agents.
   func printUILink(
     _ text: String, page: String, _ client: APIClient, endsParagraph: Bool = false, onNomadd: () -> Void = {}
   ) {
-    guard showsHints, !client.address.isSocket, client.tunnel == nil else { return }
+    guard printsUILink(client) else { return }
     var agent = client
     agent.namespace = ""
     // The command already succeeded, so a failed request only drops the hint.

@@ -474,9 +474,19 @@ struct HTTPConnection {
       // Releases the enum's reference to `bytes`, so that appending does not copy them.
       exchange.reply = .awaited
       bytes.reserveCapacity(chunk.count + 16)
-      if exchange.minorVersion == 0 { bytes.append(contentsOf: chunk) } else { bytes.appendChunk(chunk) }
+      if exchange.minorVersion == 0 { bytes.append(contentsOf: chunk) } else { bytes.appendChunk(chunk.bytes) }
       exchange.reply = .streaming(bytes, ended: false)
     }
+  }
+
+  /// Returns false if the chunk has to wait, or needs another form.
+  mutating func sendAtOnce(_ sequence: UInt64, _ chunk: RawSpan, effects: inout Effects) -> Bool {
+    guard upgraded == nil, let first = exchanges.first, first.sequence == sequence, !first.isHead,
+      first.minorVersion > 0, case .streaming([], ended: false) = first.reply, chunk.byteCount <= 1 << 20
+    else { return false }
+    sentBytes += chunk.byteCount
+    effects.outbox.send(id) { $0.appendChunk(chunk) }
+    return true
   }
 
   mutating func endStreaming(_ sequence: UInt64) {

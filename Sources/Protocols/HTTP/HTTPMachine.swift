@@ -248,6 +248,13 @@ public struct HTTPMachine {
     change(id, at: now, effects: &effects) { $0.stream(id.sequence, bytes) }
   }
 
+  /// Like `stream`, but writes straight into the outbox if no earlier response is in the way.
+  public mutating func stream(_ id: HTTPRequestID, borrowing bytes: RawSpan, at now: Instant, effects: inout Effects) {
+    guard !bytes.isEmpty, connections[id.connection]?.sendAtOnce(id.sequence, bytes, effects: &effects) == false
+    else { return }
+    stream(id, bytes.copy(), at: now, effects: &effects)
+  }
+
   /// Completes a streamed response.
   public mutating func endStreaming(_ id: HTTPRequestID, at now: Instant, effects: inout Effects) {
     change(id, at: now, effects: &effects) { $0.endStreaming(id.sequence) }

@@ -98,8 +98,8 @@ extension Array where Element == UInt8 {
 
   private mutating func append(text: String) { text.withBytes { append(contentsOf: $0) } }
 
-  mutating func appendChunk(_ bytes: [UInt8]) {
-    append(contentsOf: String(bytes.count, radix: 16).utf8)
+  mutating func appendChunk(_ bytes: RawSpan) {
+    append(contentsOf: String(bytes.byteCount, radix: 16).utf8)
     append("\r\n")
     append(contentsOf: bytes)
     append("\r\n")

@@ -8,6 +8,8 @@ import Base
 struct ReceiveWindow: Sendable {
   /// The peer gets more only when this much was consumed.
   private static let step = YamuxSession.initialWindow / 2
+  /// Two busy loops pass a grant no sooner than this, however near they are.
+  private static let roundTripMin = Interval.milliseconds(1)
 
   /// Bytes the peer may still send.
   var open = YamuxSession.initialWindow
@@ -31,7 +33,7 @@ struct ReceiveWindow: Sendable {
   /// Nil until the consumption of a whole round trip is known.
   private mutating func wantedGrowth(_ roundTrip: Interval?, at now: Instant) -> Int? {
     let (start, bytes) = sample.map { ($0.start, $0.bytes + ungranted) } ?? (now, 0)
-    guard let roundTrip, now > start, now - start >= roundTrip else {
+    guard let roundTrip = roundTrip.map({ max($0, Self.roundTripMin) }), now > start, now - start >= roundTrip else {
       sample = (start, bytes)
       return nil
     }

@@ -1,3 +1,4 @@
+import CLibUV
 import CSystem
 import Glibc
 
@@ -30,7 +31,13 @@ public enum NetworkNamespace {
   /// A non-blocking TCP socket in the namespace at the path, which the caller closes. Nil if the namespace cannot be
   /// entered, as without root.
   public static func socket(family: Int32, in path: String) -> Int32? {
-    let handle = unsafe csystem_network_socket(path, family)
+    let handle = unsafe csystem_network_socket(path, family, Int32(SOCK_STREAM.rawValue), 0)
+    return handle < 0 ? nil : handle
+  }
+
+  /// Like `socket(family:in:)`, for raw ICMP over IPv4.
+  public static func icmpSocket(in path: String) -> Int32? {
+    let handle = unsafe csystem_network_socket(path, AF_INET, Int32(SOCK_RAW.rawValue), Int32(IPPROTO_ICMP))
     return handle < 0 ? nil : handle
   }
 

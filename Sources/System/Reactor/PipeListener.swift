@@ -10,6 +10,8 @@ import Glibc
   private let handle: UnsafeMutablePointer<uv_poll_t>
   private let descriptor: Int32
   private let accepted: (Int32) -> Void
+  /// The connections of other hosts are closed at once.
+  public var admits: (IPAddress) -> Bool = { _ in true }
   private var pause: DelayedCall?
   private var isClosed = false
 
@@ -26,6 +28,14 @@ import Glibc
     }
     unsafe handle.pointee.data = Unmanaged.passRetained(self).toOpaque()
     watch()
+  }
+
+  /// Listens at a TCP port. Nil if that is taken.
+  public convenience init?(at address: SocketAddress, on loop: Loop, accepted: @escaping (Int32) -> Void) {
+    var system = address.system
+    let descriptor = unsafe csystem_tcp_listen(&system, 0, 0, 64)
+    guard descriptor >= 0 else { return nil }
+    self.init(adopting: descriptor, on: loop, accepted: accepted)
   }
 
   /// Stops listening; accepted connections stay open. A second call does nothing.
@@ -48,7 +58,10 @@ import Glibc
     guard !isClosed else { return }
     var from = csystem_address()
     let stream = unsafe csystem_tcp_accept(descriptor, &from)
-    if stream >= 0 { return accepted(stream) }
+    if stream >= 0 {
+      if admits(SocketAddress(from).host) { accepted(stream) } else { Glibc.close(stream) }
+      return
+    }
     guard stream != UV_EAGAIN.rawValue else { return }
     // The socket stays readable while descriptors or memory are short, so retrying at once would spin.
     unsafe uv_poll_stop(handle)

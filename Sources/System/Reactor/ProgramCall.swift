@@ -59,42 +59,59 @@ public struct ProgramCall: Sendable {
     do {
       let request = try Stream(input)
       defer { withExtendedLifetime(request) {} }
-      try runDetached(command, environment, input: request.file, output: nil, end: { $0.killGroup() }) {
+      try runDetached(command, environment, input: request.file, output: nil, end: { $0.killGroup() }) { _ in
         if isCancelled() { throw Interruption(after: nil) }
         if Loop.monotonicNow() >= end { throw Interruption(after: limit) }
       }
     } catch {
-      errors = "\(error)"
+      errors = "\(error)" + (lastLine.map { "; its last words: \($0.prefix(300))" } ?? "")
     }
   }
 
+  /// The last line of `errors` that is not blank.
+  public var lastLine: Substring? { errors.split(whereSeparator: \.isNewline).last }
+
   /// Like `init(unattended:)`, for a tool that streams through the caller's descriptors; -1 is `/dev/null`. Throws if
-  /// the tool cannot start, or what `check` throws. The tool then gets SIGINT, and five seconds to clean up.
+  /// the tool cannot start, or what `check` throws. The tool then gets SIGINT, and five seconds to clean up. The same
+  /// happens when `isHopeless` says so of what it has printed. Then there is no `exitCode`, and `errors` has that text.
   public init(
     tool command: [String], environment: [String] = [], input: Int32 = -1, output: Int32? = nil,
-    check: () throws -> Void
+    isHopeless: ((String) -> Bool)? = nil, check: () throws -> Void
   ) throws {
-    try runDetached(
-      command, environment, input: input, output: output, end: { $0.interrupt(within: .seconds(5)) }, check: check)
+    do {
+      try runDetached(command, environment, input: input, output: output, end: { $0.interrupt(within: .seconds(5)) }) {
+        try check()
+        if isHopeless?(String(decoding: $0.read(Self.keptBytesMax), as: UTF8.self)) == true {
+          throw Interruption(after: nil)
+        }
+      }
+    } catch is Interruption {
+      exitCode = nil
+    }
   }
 
   private mutating func runDetached(
     _ command: [String], _ environment: [String], input: Int32, output: Int32?, end: (Subprocess) -> Void,
-    check: () throws -> Void
+    check: (_ printed: Stream) throws -> Void
   ) throws {
     let printed = try Stream()
     let child = try Subprocess(
       command, environment: environment, input: input, output: output ?? printed.file, errors: printed.file,
       isDetached: true)
     var earlier: [UInt8] = []
+    func keepPrinted() {
+      let last = earlier + printed.empty(returningLast: Self.keptBytesMax)
+      errors = String(decoding: last.suffix(Self.keptBytesMax), as: UTF8.self)
+    }
     exitCode = try child.wait {
       if printed.size > Self.printedBytesMax { earlier = printed.empty(returningLast: Self.keptBytesMax) }
-      try check()
+      try check(printed)
     } orElse: {
+      // What it says about the signal would hide its last words.
+      keepPrinted()
       end($0)
     }
-    let last = earlier + printed.empty(returningLast: Self.keptBytesMax)
-    errors = String(decoding: last.suffix(Self.keptBytesMax), as: UTF8.self)
+    keepPrinted()
   }
 
   private struct Interruption: Error, CustomStringConvertible {

@@ -8,6 +8,8 @@ import CSystem
   static let slotBytes = 65_536
   static let slots = 16
   static let streamReadBytes = 65_536
+  /// For the RPC port, where files and logs arrive. Each buffer costs a turn of the loop.
+  static let bulkReadBytes = 262_144
 
   let base: UnsafeMutableRawPointer
 

@@ -59,6 +59,7 @@ import Glibc
   /// for us to read before they read themselves: if both sides stopped, they would wait forever.
   private var pausesWhenCongested: Bool { listener == .http || listener == .taskAPI }
   private var wasCongested = false
+  private var readBytes: Int { listener == .rpc ? ReceiveSlab.bulkReadBytes : ReceiveSlab.streamReadBytes }
   /// Payloads of this turn in the I/O layer's chain: index of the first and the last, -1 if there are none.
   var chainHead = -1
   var chainTail = -1
@@ -123,7 +124,7 @@ import Glibc
         let mayRead = !endpoint.skipsRead && endpoint.shell.admitsRead(of: endpoint)
         unsafe buffer!.pointee = uv_buf_init(
           endpoint.shell.slab.base.assumingMemoryBound(to: CChar.self),
-          mayRead ? UInt32(ReceiveSlab.streamReadBytes) : 0)
+          mayRead ? UInt32(endpoint.readBytes) : 0)
       },
       { handle, count, buffer in
         let endpoint = unsafe StreamEndpoint.of(handle!)
@@ -144,7 +145,7 @@ import Glibc
 
   private func received(_ bytes: UnsafeRawBufferPointer) {
     shell.counters.bytesReceived += bytes.count
-    if bytes.count == ReceiveSlab.streamReadBytes, let acceptedFrom {
+    if bytes.count == readBytes, let acceptedFrom {
       skipsRead = !shell.preferredHosts.contains(acceptedFrom)
     }
     // While draining and lingering, nobody uses the bytes; they are read only to reach the end of the stream.
@@ -163,7 +164,7 @@ import Glibc
     var descriptor: uv_os_fd_t = -1
     guard isReadQueued, unsafe uv_fileno(asHandle(handle), &descriptor) == 0 else { return }
     startReading()
-    let count = unsafe read(descriptor, shell.slab.base, ReceiveSlab.streamReadBytes)
+    let count = unsafe read(descriptor, shell.slab.base, readBytes)
     let failure = errno
     if count > 0 {
       unsafe received(UnsafeRawBufferPointer(start: shell.slab.base, count: count))

@@ -75,6 +75,28 @@ private struct Region {
     #expect(region.follow()?.targets == ["10.92.5.2"])
   }
 
+  @Test(arguments: [false, true]) func `an instance elsewhere changes elements, and no rule`(isClosed: Bool) throws {
+    var region = try Region()
+    var policy = NetworkPolicy()
+    policy.isClosed = isClosed
+    region.shard.policies = [policy]
+    func firewall() -> PrivateFirewall {
+      region.follow()
+      var firewall = PrivateFirewall(region.input.network, region.input.subnet)
+      firewall.services = region.plan.rules
+      return firewall
+    }
+    region.run("web", at: "10.92.1.2", on: 0)
+    region.run("db", at: "10.92.3.2", on: 1)
+    let first = firewall()
+    for number in 3...5 { region.run("db", at: "10.92.3.\(number)", on: 1) }
+    let second = firewall()
+    #expect(second.changes(from: first) != nil && first.changes(from: second) != nil)
+    #expect(second.script(replacing: first.script(replacing: "") ?? "") != nil)
+    region.run("db", at: "10.92.5.2", on: 2)
+    #expect(firewall().changes(from: second) == nil)
+  }
+
   @Test func `a full pool keeps its addresses across a restart, and then gives out those that rest`() throws {
     var region = try Region("10.92.0.0/21")
     for number in 0..<508 { region.run("s\(number)", at: "10.92.3.2", on: 1) }

@@ -20,4 +20,10 @@ import Testing
     #expect(MemoryRanks.score(excessMB: 20, largestReservationMB: databaseMB, hostMB: 4000) > databaseMB / 4)
     #expect(MemoryRanks.score(excessMB: 0, largestReservationMB: databaseMB, hostMB: 4000) == 0)
   }
+
+  @Test(arguments: [(2048, 256, 1652), (2048, 2000, 2000), (65_536, 0, 63_488)] as [(Int64, Int64, Int64)])
+  func `all tasks leave room for the agent, but get what they have reserved`(host: Int64, reserved: Int64, limit: Int64)
+  {
+    #expect(ControlGroup.sharedLimitMB(hostMB: host, reservedMB: reserved) == limit)
+  }
 }

@@ -1,14 +1,25 @@
 """Prints what nomadd gets of a link with 100 ms and 100 Mbit/s, beside plain TCP. LINK_MB sets the size."""
+import json
 import os
 import re
+import socket
+import subprocess
 import time
+import types
 
 from data.volume_data.hosts import Site
-from harness import Steps, cable, expect, expect_in, in_turn, marks
+from harness import Agent, Steps, cable, eventually, expect, expect_in, in_turn, marks, sandbox
 from harness.host import Host
+from harness.images import Image, start_docker
 from jobs.pushed_images.site import blobs, write_archive
 
+from .costs import CLIENT, download, start_with_file
+
 ROUND_TRIP, BYTES = 0.1, int(os.environ.get("LINK_MB", 200)) * 1_000_000
+COMPOSE = """name: shop
+services:
+  web: {image: "busybox:1", command: httpd -f, ports: ["8080:80"], environment: {SECRET_KEY: secret}}
+"""
 STEPS = Steps()
 
 
@@ -21,15 +32,18 @@ def seconds(function, *arguments):
 def compare(site, what, taken):
     print(f"{what}, as a share of plain TCP: {site.plain_seconds / taken:.2f}")
     # A transfer that beats the cable has not passed it.
-    expect(taken > BYTES / 12_500_000, True)
+    expect(min(taken, site.plain_seconds) > BYTES / 12_500_000, True)
 
 
 @STEPS.add
 def plain_tcp(site):
+    # The second host is near only now.
+    site.push_seconds = push(site, site.laptop)
+    cable.lengthen(site.two, ROUND_TRIP)
     site.directory_before = site.create("db", "two")
     site.content = os.urandom(BYTES)
     (site.directory_before / "file").write_bytes(site.content)
-    site.run("db", "exec sleep 999")
+    site.run("db", "exec busybox httpd -fp 8001 -h /data")
     site.two.run(f"busybox httpd -p 8000 -h {site.directory_before} </dev/null >/dev/null 2>&1")
     site.plain_seconds = seconds(site.one.run, f"busybox wget -qO /dev/null {site.two.address}:8000/file")
     print(f"plain TCP: {BYTES / site.plain_seconds / 1e6:.1f} MB/s")
@@ -41,6 +55,18 @@ def a_file_through_the_server(site):
     os.link(site.directory_before / "file", site.two.data / "alloc" / allocation / "alloc/data/file")
     read = f"operator api '/v1/client/fs/cat/{allocation}?path=alloc/data/file' >read"
     compare(site, "a file", seconds(site.nomad, read))
+    expect((site.one.root / "read").read_bytes() == site.content, True)
+
+
+@STEPS.add
+def a_log_and_a_forwarded_port(site):
+    allocation = site.running("db")[0]["ID"]
+    os.link(site.directory_before / "file", site.two.data / "alloc" / allocation / "alloc/logs/t.stderr.1")
+    compare(site, "`alloc logs`", seconds(site.nomad, f"alloc logs -stderr {allocation} >read"))
+    expect((site.one.root / "read").read_bytes() == site.content, True)
+    site.one.run("setsid nomad port-forward db 9000:8001 </dev/null >forward.log 2>&1 &")
+    eventually(lambda: site.one.run("ss -ltn | grep -q :9000"))
+    compare(site, "`port-forward`", seconds(site.one.run, "busybox wget -qO read 127.0.0.1:9000/file"))
     expect((site.one.root / "read").read_bytes() == site.content, True)
 
 
@@ -63,8 +89,8 @@ def push(site, host):
 
 @STEPS.add
 def a_push(site):
-    compare(site, "`image push` with a far second copy", push(site, site.one))
-    print(f"the same from a far laptop, where the bytes pass two links in turn: {push(site, site.laptop):.1f} s")
+    compare(site, "`image push` from a far laptop", site.push_seconds)
+    compare(site, "`image push` from near, with a far second copy", push(site, site.one))
 
 
 @STEPS.add
@@ -74,18 +100,77 @@ def round_trips(site):
         return min(seconds(site.laptop.run, command) for _ in range(3)) / ROUND_TRIP
 
     print(f"round trips of `job status`, with TCP and TLS: {count('job status db'):.0f}")
+    start_docker([site.one], [Image("busybox:1")])
+    (site.laptop.root / "compose.yaml").write_text(COMPOSE)
+    eventually(lambda: expect_in(site.nomad("node status -verbose -self"), "driver.docker.version"), 60, 1)
+    site.laptop.run(f"NOMAD_INVITATION={site.invitation} nomad deploy")
+    print(f"round trips of an unchanged `deploy`, with TCP and TLS: {count('deploy'):.0f}")
 
 
-@marks.root
+@marks.docker
 @marks.measures
-@marks.lasts(4)
+@marks.lasts(5)
 def test_far_link(options):
     site = Site(options)
     site.laptop = Host("laptop")
     site.invitation = re.search(r"ni1\.\S+", site.nomad("acl invite -policy deployer laptop"))[0]
-    for host in (site.two, site.laptop):
-        cable.lengthen(host, ROUND_TRIP)
+    cable.lengthen(site.laptop, ROUND_TRIP)
     in_turn(STEPS, site)
+
+
+@marks.root
+@marks.measures
+@marks.peers("nomad")
+@marks.lasts(2)
+def test_far_nomad_client(options):
+    """The receiver chooses the window, so Nomad's client is not held to its own 256 KB in a round trip."""
+    there = sandbox.add_machine("far", "10.0.0.2")
+    sandbox.shell(f"ip -n far route add default via {sandbox.ADDRESS}")
+    cable.lengthen(types.SimpleNamespace(label="far"), ROUND_TRIP)
+    server = Agent([options.nomadd], "server", sandbox.ADDRESS, "server {\nenabled = true\nbootstrap_expect = 1\n}")
+    nomad = [*there, "env", "-u", "AWS_CA_BUNDLE", options.nomad, "agent"]
+    client = Agent(nomad, "client", "10.0.0.2", CLIENT.format(server=server.address))
+    allocation, file = start_with_file(server, client, BYTES)
+    subprocess.Popen([*there, "busybox", "httpd", "-fp", "8000", "-h", file.parent])
+    eventually(lambda: socket.create_connection((client.address, 8000)).close())
+    plain = types.SimpleNamespace(plain_seconds=seconds(download, f"http://{client.address}:8000/file", BYTES))
+    print(f"plain TCP: {BYTES / plain.plain_seconds / 1e6:.1f} MB/s")
+    url = f"{server.url}/v1/client/fs/cat/{allocation}?path=alloc/data/file"
+    compare(plain, "a file of Nomad's client", seconds(download, url, BYTES))
+
+
+@marks.root
+@marks.lasts(2)
+def test_bulk_data_passes_the_leader_only_if_it_must(options):
+    site = Site(options, servers=1)
+    leader, megabytes = site.operator, 20
+
+    def through_leader(function, *arguments):
+        def sent():
+            return json.loads(leader.run("ip -j -s link show eth0"))[0]["stats64"]["tx"]["bytes"] // 1_000_000
+
+        before = sent()
+        function(*arguments)
+        return sent() - before
+
+    def move(target):
+        site.nomad(f"volume move db {target}")
+        expect((site.directory("db") / "file").read_bytes() == content, True)
+
+    def push_anew():
+        write_archive(leader.root / "image.tar", os.urandom(megabytes * 1_000_000))
+        expect_in(site.nomad("image push -input image.tar app"), "to 2 nodes")
+
+    content = os.urandom(megabytes * 1_000_000)
+    (site.create("db", "two") / "file").write_bytes(content)
+    eventually(lambda: site.one.run("busybox ping -c 1 -W 1 10.92.2.1 && busybox ping -c 1 -W 1 10.92.0.1"))
+    expect(through_leader(move, "one") < 2, True)
+    expect(through_leader(push_anew) < 1.5 * megabytes, True)
+    for host in site.clients:
+        expect(":4649 " in host.run("ss -ltn"), False)
+        host.run("iptables -I INPUT -p udp --dport 4647 -j DROP")
+    expect(through_leader(move, "two") >= megabytes, True)
+    expect(through_leader(push_anew) >= 2 * megabytes, True)
 
 
 @marks.root

@@ -1,6 +1,8 @@
 """One host with a small disk for its server, its volumes and Docker, and jobs that want more than it has."""
 import pathlib
 
+import pytest
+
 from harness import Steps, eventually, expect, expect_in, in_turn, marks, sandbox
 from harness.host import Host
 from harness.images import Image, start_docker
@@ -46,17 +48,19 @@ capability {{
 }}
 """
 GROW = "for n in $(seq 999); do fallocate -l 6M {}/$n; sleep 1; done"
+MEMORY = pathlib.Path("/sys/fs/cgroup/memory")
 STEPS = Steps()
 
 
 class Site:
-    def __init__(self, docker_flags=""):
+    def __init__(self, preparation="true"):
         self.host = Host("small")
         self.run = self.host.run
-        self.run(f"""ip route add default via {sandbox.ADDRESS}
+        self.run(f"""{preparation}
+            ip route add default via {sandbox.ADDRESS}
             truncate -s 1G disk && mkfs.ext4 -qm0 disk && mount -o loop disk /var/lib
             systemd-tmpfiles --create {sandbox.ROOT}/deploy/nomadd.tmpfiles""")
-        start_docker([self.host], [Image("busybox:1")], docker_flags)
+        start_docker([self.host], [Image("busybox:1")])
         (self.host.config / "cpu.hcl").write_text("client { cpu_total_compute = 4000 }\n")
         self.run("nomadd init --client")
         self.host.ask("nomad operator scheduler set-config -memory-oversubscription=true")
@@ -131,17 +135,21 @@ def test_space(package):
 
 
 @marks.docker
+@pytest.mark.skipif(not MEMORY.exists(), reason="this needs cgroups v1, and test_limits has the case for v2")
 def test_the_end_of_memory_spares_the_task_within_its_reservation(package):
-    """A limit on the cgroup of all containers stands for the host's memory. Each `dd` holds its block."""
+    """The host sees one cgroup as its root, whose limit stands for its memory. Each `dd` holds its block."""
     def hold(megabytes):
         return f"dd if=/dev/zero bs={megabytes}M count=1 | sleep 999"
 
     name = pathlib.Path(sandbox.HOME).name
-    site, is_unified = Site(f"--cgroup-parent /{name}"), pathlib.Path("/sys/fs/cgroup/cgroup.controllers").exists()
-    limit = f"{name}/memory.max" if is_unified else f"memory/{name}/memory.limit_in_bytes"
+    group = MEMORY / name
+    (group / name).mkdir(parents=True)
+    # The last mount keeps the paths in /proc/PID/cgroup true.
+    site = Site(f"""mkdir root; mount --bind {group} root; umount {MEMORY}; mount --move root {MEMORY}
+        mount --bind {MEMORY} {group}""")
     try:
         site.submit("cache", hold(140), reserved=256)
-        pathlib.Path("/sys/fs/cgroup", limit).write_text(str(320 << 20))
+        (group / "memory.limit_in_bytes").write_text(str(320 << 20))
         site.submit("hungry", f"while [ $(pidof dd | wc -w) -ge $((n++)) ]; do {hold(10)} & sleep 1; done; exit 1")
         site.says("hungry", "The host has run out of memory")
         site.run("nomad job exec cache pidof dd")

@@ -22,7 +22,8 @@ def lengthen(host, round_trip=0.1, bits_a_second=100e6, packet_bytes=1500):
     # Its priority keeps a busy machine from making the cable slower than it is said to be.
     words = ["nice", "-n", "-15", sys.executable, __file__, *ends, round_trip / 2, bits_a_second / 8, packet_bytes]
     subprocess.Popen([str(word) for word in words], pass_fds=ends)
-    subprocess.run(["sh", "-ec", f"""ip link add {name}-br up type bridge
+    # With ARP, the bridge would answer for the sandbox's own address, and frames to that would miss the cable.
+    subprocess.run(["sh", "-ec", f"""ip link add {name}-br up arp off type bridge
         ip link set {name}-a txqueuelen 10000 up master {name}-br
         ip link set {name}-b txqueuelen 10000 up master switch
         ip link set {host.label} master {name}-br"""], check=True)

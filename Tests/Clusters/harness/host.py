@@ -1,7 +1,7 @@
 """Machines with the package, as the guide has them: each has its own address, name, /etc/nomadd.d and /var/lib.
 
-There is no systemd in a sandbox. A stand-in for `systemctl` runs the package's unit as its user, one for `apt`
-exchanges the programs and restarts the agent as the package does, and one for `sudo` makes any user root.
+These have no systemd, unlike those of current.py. A stand-in for `systemctl` runs the package's unit as its user,
+one for `apt` exchanges the programs and restarts the agent as the package does, and one for `sudo` makes any user root.
 """
 import json
 import os
@@ -80,6 +80,7 @@ def prepare(programs, old_programs=None):
             # Other users cannot get through to the build directory.
             target = f"{home}/{version}/{program}"
             sandbox.shell(f"touch {target} && mount --bind {source}/{program} {target}")
+    pathlib.Path(home, "new/directory").write_text(str(programs))
     os.symlink("old" if old_programs else "new", f"{home}/preinstalled")
     sandbox.shell(f"""mount -t tmpfs shm /dev/shm && cp -a /etc {home}/etc && mount --bind {home}/etc /etc
         rm -rf /etc/nomadd.d && mkdir -p /etc/nomadd.d /etc/systemd/system/nomadd.service.d
@@ -120,15 +121,22 @@ class Host:
                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         expect(self.holder.stdout.readline(), "ready\n")
 
+    def enter(self):
+        """The words that run a program on this host."""
+        return ["nsenter", "--target", str(self.holder.pid), "--mount", "--net", "--uts"]
+
+    def record(self, command, output, status, start):
+        with open(f"{sandbox.HOME}/commands.log", "a") as log:
+            log.write(f"{self.name}# {command}\n{output}[{status}, {time.monotonic() - start:.1f} s]\n")
+
     def attempt(self, command, user=None, answer=""):
         """Runs lines of the shell in root's home until one fails, and returns the status and all output."""
-        words = ["nsenter", "--target", str(self.holder.pid), "--mount", "--net", "--uts"]
+        words = self.enter()
         words += ["setpriv", "--reuid", user, "--regid", "nogroup", "--clear-groups"] if user else []
         start = time.monotonic()
         done = subprocess.run([*words, "sh", "-ec", f"cd /root\n{command}"], env=ENVIRONMENT, input=answer, text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=400)
-        with open(f"{sandbox.HOME}/commands.log", "a") as log:
-            log.write(f"{self.name}# {command}\n{done.stdout}[{done.returncode}, {time.monotonic() - start:.1f} s]\n")
+        self.record(command, done.stdout, done.returncode, start)
         return done.returncode, done.stdout
 
     def run(self, command, status=0, **options):

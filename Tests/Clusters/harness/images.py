@@ -4,6 +4,7 @@ import re
 import shutil
 
 from . import sandbox
+from .current import CurrentHost
 from .expectations import eventually
 
 
@@ -40,6 +41,8 @@ class Image:
 def start_docker(hosts, images, flags=""):
     """Starts a Docker with these images on each host. Importing is slow, so the others share the first one's layers."""
     def start(host):
+        if isinstance(host, CurrentHost):
+            return host.start_docker()
         host.run(f"setsid dockerd {flags} </dev/null >{sandbox.HOME}/{host.label}-docker.log 2>&1 &")
         return eventually(lambda: host.run("docker version >/dev/null; docker info -f '{{.Driver}}'"), 180).strip()
 
@@ -52,5 +55,8 @@ def start_docker(hosts, images, flags=""):
     source = first.data.parent / "docker"
     for host in others:
         target = host.data.parent / "docker"
-        sandbox.shell(f"mkdir {target} && cp -a {source}/image {target} && cp -al {source}/{driver} {target}")
+        if isinstance(host, CurrentHost):
+            first.share_images(host)
+        else:
+            sandbox.shell(f"mkdir {target} && cp -a {source}/image {target} && cp -al {source}/{driver} {target}")
         start(host)

@@ -27,6 +27,12 @@ def make_home():
     return tempfile.mkdtemp(prefix="nomadd-test-")
 
 
+def control_group(home):
+    """The path of the cgroup v2 for the hosts of a sandbox that boot systemd; None if this machine has no such tree."""
+    mounts = [line.split() for line in pathlib.Path("/proc/mounts").read_text().splitlines()]
+    return next((f"{path}/{os.path.basename(home)}" for _, path, kind, *_ in mounts if kind == "cgroup2"), None)
+
+
 def start(home, command, variables=None, **options):
     """Starts the words of `command` in a new sandbox, and returns the process. `options` are those of Popen."""
     os.makedirs(home, exist_ok=True)

@@ -4,7 +4,8 @@ The everyday ones are in guides/releasing.py.
 """
 import re
 
-from harness import acme, eventually, expect, expect_in, marks, sandbox
+from harness import eventually, expect, expect_in, marks, sandbox
+from harness.current import CurrentHost
 from harness.images import Image
 from harness.steps import Steps, in_turn
 from jobs.compose import make_host
@@ -62,7 +63,7 @@ STEPS = Steps()
 
 class Site:
     def __init__(self, *images):
-        self.host = host = make_host([nginx_image(), *images])
+        self.host = host = make_host([nginx_image(), *images], CurrentHost)
         (host.root / "shop/root/bin").mkdir(parents=True)
         for name, text in FILES.items():
             (host.root / "shop" / name).write_text(text)
@@ -187,6 +188,7 @@ def data_goes_only_after_its_question(site):
 
 @marks.core
 @marks.docker
+@marks.peers("current_host")
 @marks.lasts(3)
 def test_deploy(package):
     in_turn(STEPS, Site())
@@ -316,17 +318,24 @@ BUILT = {
 name: built
 services:
   app:
-    build: {context: app, args: {NPM_TOKEN: $NPM_TOKEN, DOCKER_HOST: $HOST_KEY}, secrets: [login]}
+    build:
+      context: app
+      args: {NPM_TOKEN: $NPM_TOKEN, DOCKER_HOST: $HOST_KEY}
+      secrets: [login]
+      additional_contexts: {common: ./common, parent: "service:base"}
     command: httpd -f
     stop_signal: SIGKILL
   base: {build: base, scale: 0}
 secrets: {login: {environment: LOGIN}}
 """,
     "base/Dockerfile": "FROM scratch\nCOPY root /\n",
+    "common/note": "shared\n",
     "app/Dockerfile": """FROM built-base
+COPY --from=common note /note
+COPY --from=parent edition /edition-of-base
 ARG NPM_TOKEN
 ARG DOCKER_HOST
-RUN --mount=type=secret,id=login echo $NPM_TOKEN $DOCKER_HOST $(cat /run/secrets/login) >/seen
+RUN --mount=type=secret,id=login echo $NPM_TOKEN $DOCKER_HOST $(cat /run/secrets/login /note) >/seen
 """,
 }
 
@@ -337,10 +346,10 @@ def a_build_gets_its_secrets_and_its_base(site):
         path = site.host.root / "built" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
-    # Debian's command has BuildKit built in, whereas a newer one on this machine may lack buildx.
-    site.run("cp -a root ../built/base && cd ../built && PATH=/run/bin:/usr/bin:$PATH nomad deploy")
+    site.run("cp -a root ../built/base && cd ../built && docker buildx version && nomad deploy")
+    expect_in(site.run("nomad deploy ../built"), "nothing has changed")
     seen = site.host.ask("docker run --rm --network none built-app:1 cat /seen")
-    expect(seen.strip(), "hunter2-n tcp://hunter2:1 hunter2 'l'")
+    expect(seen.strip(), "hunter2-n tcp://hunter2:1 hunter2 'l'shared")
     expect(sorted(group["Name"] for group in site.host.api("/v1/job/built")["TaskGroups"]), ["app", "base"])
 
 
@@ -352,10 +361,9 @@ def an_archive_reads_only_itself(site):
 
 
 @marks.docker
-@marks.peers("traefik")
+@marks.peers("traefik", "current_host")
 @marks.lasts(6)
 def test_rarer_deploys(package, options):
-    acme.install_cli(options.bin)
     ingress = [Image("traefik:v3.8.3").add_program(options.traefik),
                Image("goacme/lego:v4.35.2").add_program("/usr/bin/lego")]
     in_turn(RARER, Site(*ingress))

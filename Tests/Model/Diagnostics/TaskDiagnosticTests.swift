@@ -280,4 +280,18 @@ import Workload
     scene.allocation(.failed, [.started(6), .exited(5, 3)])
     #expect(scene.diagnostic.commands.last == line)
   }
+
+  @Test(arguments: [("hcl2", "Raise its memory"), ("json", "Raise mem_limit of")])
+  func `a killed worker is shown, with the setting of the user's own file`(format: String, remedy: String) throws {
+    var scene = scene
+    var source = JobSource()
+    (source.format, source.variables) = (format, "# commit 1a2b\n")
+    scene.source = source
+    try scene.job("shop")
+    var kill = TaskEvent.started(20)
+    (kill.type, kill.details) = (TaskEventType.driver, ["oom_killed": "true"])
+    scene.allocation(.running, [.started(200), kill])
+    #expect(scene.diagnostic.cause.hasSuffix("The kernel has killed one of its processes."))
+    #expect(scene.diagnostic.remedy.hasPrefix(remedy))
+  }
 }

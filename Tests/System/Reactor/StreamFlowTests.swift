@@ -94,7 +94,7 @@ import Testing
       station.outbox.send(client, bytes: [UInt8](repeating: 1, count: 1_000_000))
       station.wait("first chunk") { station.receivedCount[server] != nil }
       station.settle()
-      #expect((station.receivedCount[server] ?? 0) <= ReceiveSlab.streamReadBytes)
+      #expect((station.receivedCount[server] ?? 0) <= ReceiveSlab.bulkReadBytes)
     }
   }
 }

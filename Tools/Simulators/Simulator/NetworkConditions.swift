@@ -5,6 +5,8 @@ public struct NetworkConditions: Hashable, Sendable {
   /// One way.
   public var latencyMin = Interval.microseconds(50)
   public var latencyMax = Interval.milliseconds(1)
+  /// What each host can send over all of its streams together; nil for no limit.
+  public var bytesPerSecond: Int?
   /// Probability of losing a datagram. A lost stream segment is delayed, along with everything after it.
   public var loss = 0.0
   /// A firewall lets only streams through.

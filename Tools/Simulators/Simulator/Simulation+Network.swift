@@ -9,9 +9,6 @@ struct Cut: Hashable {
 
 /// Performs the machines' network directives.
 extension Simulation {
-  /// Initial retransmission timeout; doubles on each retry.
-  static let retransmission = Interval.milliseconds(200)
-  static let retransmissionDoublingsMax = 6
   static let pieceBytesMax = 16 << 10
   static let smallPacketBytes = 1400
 
@@ -96,10 +93,10 @@ extension Simulation {
   }
 
   func enqueue(_ item: VirtualStream.Item, _ stream: VirtualStream, to side: VirtualStream.Side) {
-    var due = now + latency
+    var due = agents[stream[side.other].agent].departure(of: item, at: now, rate: conditions.bytesPerSecond) + latency
     if conditions.loss > 0, random.chance(conditions.loss) {
       statistics.segmentsDelayed += 1
-      due += Self.retransmission
+      due += VirtualStream.retransmission
     }
     due = max(due, stream[side].lastDue)
     stream[side].lastDue = due

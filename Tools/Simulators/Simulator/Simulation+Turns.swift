@@ -96,7 +96,7 @@ extension Simulation {
     case .storeClient(let state): agent.disk.client = state
     case .storeAllocation(let id, let record):
       if let runner = agent.runner { runner.store(id, record) } else { agent.disk.allocations[id] = record }
-    case .files: break
+    case .files(let directive): agent.files?(directive)
     case .order(let order): carryOut(order, agent)
     case .csi(let directive): agent.plugin?(directive)
     case .volume(let directive):

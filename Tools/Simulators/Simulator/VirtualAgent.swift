@@ -63,6 +63,12 @@ public final class VirtualAgent {
   var blobs: VirtualBlobs?
   /// When the work on volumes and blobs that has begun will be done.
   var filesBusyUntil = Instant.start
+  /// When the host's link has sent what it was given.
+  var linkFreeAt = Instant.start
+  /// Serves the files of allocations, if a scenario has any.
+  var files: ((FileDirective) -> Void)?
+  /// The bytes of all responses to callers.
+  var respondedBytes = 0
   var streams: [ConnectionID: VirtualStream.Handle] = [:]
   /// Stopped, as by SIGSTOP or a CPU-starved host.
   var frozenUntil: Instant?

@@ -48,6 +48,7 @@ extension Simulation {
 
   func receive(_ bytes: [UInt8], _ id: ConnectionID, _ agent: VirtualAgent) {
     guard var caller = agent.callers[id] else { return }
+    agent.respondedBytes += bytes.count
     var offset = 0
     do throws(HTTPClient.Failure) {
       while let response = try caller.parser.parse(bytes.bytes, from: &offset) {

@@ -2,6 +2,10 @@ import Base
 
 /// One TCP connection of the virtual network. Bytes in each direction arrive in order, in arbitrary chunks.
 final class VirtualStream {
+  /// Initial retransmission timeout; doubles on each retry.
+  static let retransmission = Interval.milliseconds(200)
+  static let retransmissionDoublingsMax = 6
+
   enum Side { case dialer, acceptor }
 
   struct Handle {
@@ -48,7 +52,7 @@ final class VirtualStream {
     /// When unacknowledged data is retransmitted.
     mutating func retransmit(at now: Instant) -> Instant {
       if let retryAt, retryAt > now { return retryAt }
-      let due = now + Simulation.retransmission * (1 << min(retries, Simulation.retransmissionDoublingsMax))
+      let due = now + VirtualStream.retransmission * (1 << min(retries, VirtualStream.retransmissionDoublingsMax))
       retries += 1
       retryAt = due
       return due
@@ -104,4 +108,13 @@ final class VirtualStream {
 
 extension VirtualStream.Side {
   var other: VirtualStream.Side { self == .dialer ? .acceptor : .dialer }
+}
+
+extension VirtualAgent {
+  /// When the host's link has sent the item, after all that it was given before. `rate` is in bytes a second.
+  func departure(of item: VirtualStream.Item, at now: Instant, rate: Int?) -> Instant {
+    guard let rate, case .bytes(let bytes) = item else { return now }
+    linkFreeAt = max(linkFreeAt, now) + Interval(nanoseconds: Int64(bytes.count * 1_000_000_000 / rate))
+    return linkFreeAt
+  }
 }

@@ -33,6 +33,7 @@ struct Stage: Sendable {
     Stage("members") { seed, _ in MembershipScenario(seed: seed) },
     Stage("restores") { seed, _ in RestoreScenario(seed: seed) },
     Stage("copies") { seed, _ in CopyScenario(seed: seed) },
+    Stage("links") { seed, _ in LinkScenario(seed: seed) },
     Stage("clocks") { seed, _ in ClockScenario(seed: seed) },
     Stage("secure") { seed, _ in SecureScenario(seed: seed) },
     Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, setup, accidents, reach, data, raft,

@@ -66,6 +66,7 @@ extension AllocationTable {
     case .logs: "the logs of \(job)"
     case .volume(let name): "the volume \(name)"
     case .image(let name): "the image \(name)"
+    case .buildCache: "Docker's build cache ('docker builder prune -a' frees it)"
     case .formerCopies: "old copies of volumes (see 'nomad volume copies')"
     case .keptLogs: "the logs of past instances (see log_retention_size)"
     }

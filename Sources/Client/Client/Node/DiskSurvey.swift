@@ -13,6 +13,8 @@ public struct DiskSurvey: Hashable, Sendable {
     /// By name.
     case volume(String)
     case image(String)
+    /// What Docker keeps of the builds on this host.
+    case buildCache
     case formerCopies
     /// The logs of allocations whose directories are gone.
     case keptLogs
@@ -20,7 +22,7 @@ public struct DiskSurvey: Hashable, Sendable {
     var allocation: AllocationID? {
       switch self {
       case .directory(let id), .containers(let id), .logs(let id): id
-      case .volume, .image, .formerCopies, .keptLogs: nil
+      case .volume, .image, .buildCache, .formerCopies, .keptLogs: nil
       }
     }
   }

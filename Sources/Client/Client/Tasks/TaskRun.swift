@@ -211,7 +211,8 @@ extension TaskExit {
     return text
   }
 
-  var details: NameMap<String> {
+  /// Those of its task event.
+  public var details: NameMap<String> {
     var details: NameMap<String> = [
       "exit_code": "\(code)", "oom_killed": isOutOfMemory ? "true" : "false", "signal": "\(signal)",
     ]

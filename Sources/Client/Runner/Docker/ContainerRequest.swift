@@ -22,6 +22,7 @@ struct ContainerRequest {
   var imageUser = ""
   /// Whether the engine is a Podman whose containers should get the `PingSysctl`.
   var needsPingSysctl = false
+  var cgroupParent: String?
   /// The `resolv.conf` that makes the client the container's name server.
   var clientResolver: TaskSpecification.File?
 
@@ -179,6 +180,7 @@ struct ContainerRequest {
   // MARK: Limits
 
   private func addLimits(to host: inout SparseJSONObject) throws(TaskFailure) {
+    host.add("CgroupParent", cgroupParent)
     // The kernel's minimum is 2 shares.
     host.add("CpuShares", max(2, specification.cpu))
     host.add("CpusetCpus", try cores().coreList)

@@ -441,7 +441,8 @@ final class DockerTask: DriverTask {
           readFile: { _ in seccomp }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) },
           isMissing: { OpenedFile(onHost: $0) == nil && errno == ENOENT }, engine: image.engine,
           canAccessDockerStore: store.directory != nil, imageUser: image.user,
-          needsPingSysctl: !image.engine.allowsPing && PingSysctl.isSupportedByPodman(at: settings.socket))
+          needsPingSysctl: !image.engine.allowsPing && PingSysctl.isSupportedByPodman(at: settings.socket),
+          cgroupParent: store.cgroupParent)
         if machine.isPreparing { images.garbageCollector.images.held[specification.id] = image.id }
         guard let (network, subnet) = privateNetwork else { return finishPreparing(request, image) }
         networkWatch.repair.compare { [self] in

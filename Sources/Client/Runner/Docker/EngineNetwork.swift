@@ -11,10 +11,14 @@ final class EngineNetwork {
   /// Docker 28 and later would drop what other hosts send to a container. `PrivateFirewall` protects it instead.
   private static let openMode = "nat-unprotected"
 
+  /// Names the engine that has made the network. One of Docker 26 shows `openMode` under Docker 28, and is not open.
+  private static let makerLabel = "nomadd.maker"
+
   /// Docker 20.10.24 can make two networks of one name if it is asked twice at once.
   private let steps = SerialSteps()
 
-  /// Makes the network unless it exists with this subnet.
+  /// Makes the network unless it exists with this subnet. One of another version of Docker is made anew while no
+  /// container runs in it, as after an upgrade.
   func provide(
     _ subnet: PrivateNetwork.Subnet, on engine: DockerEngine, isPodman: Bool,
     completion: @escaping (TaskFailure?) -> Void
@@ -26,33 +30,46 @@ final class EngineNetwork {
         })
       steps.next()
     }
-    let create = {
+    let create = { (maker: String) in
       let path = isPodman ? "/v4.0.0/libpod/networks/create" : "/networks/create"
-      engine.sendRequest("POST", path, isPodman ? Self.podman(subnet) : Self.docker(subnet, mode: Self.openMode)) {
+      let body = isPodman ? Self.podman(subnet) : Self.docker(subnet, mode: Self.openMode, maker: maker)
+      engine.sendRequest("POST", path, body) {
         // Docker 27 knows the option but not this value, and does not need it. Earlier versions ignore the option.
         guard $0.failure?.text.contains(Self.openMode) == true else { return finish($0) }
-        engine.sendRequest("POST", path, Self.docker(subnet, mode: "nat"), completion: finish)
+        engine.sendRequest("POST", path, Self.docker(subnet, mode: "nat", maker: maker), completion: finish)
       }
       return
     }
     steps.enqueue {
-      engine.sendRequest("GET", "/networks/\(Self.name)") { found in
-        if found.failure?.status == 404 { return create() }
-        let present = found.json?["IPAM"]?["Config"]?.array?.first?["Subnet"]?.string
-        guard found.failure == nil, present != subnet.containers else { return finish(found) }
-        engine.sendRequest("DELETE", "/networks/\(Self.name)") { $0.failure == nil ? create() : finish($0) }
+      engine.sendRequest("GET", "/_ping") { ping in
+        guard case .success(let response) = ping else { return finish(ping) }
+        // Such as `Docker/28.5.2 (linux)`, of which the major version counts.
+        let maker = isPodman ? "" : String((response.headers.first(named: "server") ?? "").prefix { $0 != "." })
+        engine.sendRequest("GET", "/networks/\(Self.name)") { found in
+          if found.failure?.status == 404 { return create(maker) }
+          guard let network = found.json else { return finish(found) }
+          let hasSubnet = network["IPAM"]?["Config"]?.array?.first?["Subnet"]?.string == subnet.containers
+          let isCurrent = maker.isEmpty || network["Labels"]?[Self.makerLabel]?.string == maker
+          if hasSubnet, isCurrent || network["Containers"]?.object?.members.isEmpty == false { return finish(found) }
+          engine.sendRequest("DELETE", "/networks/\(Self.name)") {
+            if $0.failure == nil { create(maker) } else { finish(hasSubnet ? found : $0) }
+          }
+        }
       }
     }
   }
 
-  private static func docker(_ subnet: PrivateNetwork.Subnet, mode: String) -> JSONValue {
+  private static func docker(_ subnet: PrivateNetwork.Subnet, mode: String, maker: String) -> JSONValue {
     let range: JSONValue = ["Subnet": .string(subnet.containers), "Gateway": .string("\(subnet.container(1))")]
     let options: JSONValue = [
       "com.docker.network.bridge.name": .string(PrivateDevice.containers),
       "com.docker.network.driver.mtu": .string("\(PrivateDevice.mtu)"),
       "com.docker.network.bridge.gateway_mode_ipv4": .string(mode),
     ]
-    return ["Name": .string(name), "CheckDuplicate": true, "IPAM": ["Config": [range]], "Options": options]
+    return [
+      "Name": .string(name), "CheckDuplicate": true, "IPAM": ["Config": [range]], "Options": options,
+      "Labels": .object(JSONObject(members: [.init(name: makerLabel, value: .string(maker))])),
+    ]
   }
 
   /// Podman's Docker API would start a name server where the client's listens.

@@ -102,7 +102,8 @@ final class ImageStore {
   private func digests(of image: DockerImage) async throws -> [String]? {
     guard let found = try await engine.response("GET", "/images/\(image.name)/json").json else { return nil }
     let names = (found["RepoDigests"]?.array ?? []).compactMap(\.string).map(DockerImage.init)
-    return names.filter { $0.repository == image.repository }.map(\.tag)
+    // The containerd store lists every image under its own ID, also one that no registry has.
+    return names.filter { $0.repository == image.repository && $0.tag != found["Id"]?.string }.map(\.tag)
   }
 
   private static func tag(of image: ImageReference) -> String {
@@ -243,7 +244,10 @@ final class ImageStore {
     let body: [UInt8] = (try? result.get())?.body ?? []
     let lines = body.split(separator: 0x0A).compactMap { EndpointRequest.json(Array($0)) }
     // Docker 20.10.24 answers 200 before it reads the archive, and puts an error into the body.
-    let errors = lines.compactMap { $0["error"]?.string }
+    // The containerd store names an image as loaded although it could not unpack it, as on a full disk.
+    let errors =
+      lines.compactMap { $0["error"]?.string }
+      + lines.compactMap { $0["stream"]?.string }.filter { $0.hasPrefix("Error unpacking") }
     if let error = result.failure?.text ?? errors.first { throw Self.failure(loading: path, error) }
     var found: [LocalImage] = []
     var reason: String?

@@ -4,8 +4,8 @@ import Glibc
 import HTTP
 import Workload
 
-/// Reads one file, or a task's numbered log files as if they were one, in chunks. It reopens the file for each chunk,
-/// so it holds nothing open while a reader is slow, and it can move between threads.
+/// Reads one file, or a task's numbered log files as if they were one, in chunks. A file stays open until its end,
+/// where its path is looked up again. The reader can move between threads.
 struct FileReader: Sendable {
   enum Step: Sendable {
     case content([UInt8])
@@ -22,11 +22,15 @@ struct FileReader: Sendable {
   private var listed: ArraySlice<Int> = []
   private var offset: Int64 = 0
   private var remaining: Int64
+  private var opened: OpenedFile?
+  /// It doubles with each full chunk of plain content, so that only a reader who keeps up gets large ones.
+  private var nextChunkBytes = Self.chunkBytes
   private var hasBegun = false
   /// Reading began after the oldest output that is kept.
   private var skipsOldestOutput = false
 
   static let chunkBytes = 64 << 10
+  private static let chunkBytesMax = 480 << 10
   static let gapText = "\n[nomadd: output may be missing here, because the log was rotated; raise max_files]\n"
 
   init(_ request: FileRequest, in allocations: String) {
@@ -55,8 +59,9 @@ struct FileReader: Sendable {
     switch request.content {
     case .file(let path):
       do throws(FileFailure) {
-        let size = try tree.open(path).size
-        offset = request.isFromEnd ? max(0, size - request.offset) : request.offset
+        let file = try tree.open(path)
+        opened = file
+        offset = request.isFromEnd ? max(0, file.size - request.offset) : request.offset
       } catch {
         throw FileFailure(error.status == 404 ? 400 : error.status, error.text)
       }
@@ -82,6 +87,10 @@ struct FileReader: Sendable {
   }
 
   private mutating func readFile(_ path: String) throws(FileFailure) -> Step {
+    if let file = opened.take() {
+      if let step = readChunk(file, path) { return step }
+      guard request.follows else { return .ended(nil) }
+    }
     let file: OpenedFile
     do throws(FileFailure) { file = try tree.open(path) } catch {
       guard request.follows, error.status == 404 else { throw error }
@@ -101,7 +110,8 @@ struct FileReader: Sendable {
     var mayList = request.follows
     while true {
       let path = path(task, stream, number)
-      if let file = try openLog(path), let step = readChunk(file, path) { return step }
+      let file = opened == nil ? try openLog(path) : opened.take()
+      if let file, let step = readChunk(file, path) { return step }
       let current = number
       if mayList, listed.last ?? 0 <= current {
         listed = numbers(task, stream)[...]
@@ -110,7 +120,6 @@ struct FileReader: Sendable {
       listed = listed.drop { $0 <= current }
       guard let next = listed.first else { return request.follows ? .waiting : .ended(nil) }
       // Lines may have been appended to this file before the next one was created.
-      let file = try openLog(path)
       if let file, let step = readChunk(file, path) { return step }
       let gap = request.follows && (file == nil || next > current + 1) ? gapMark(in: path, before: next) : nil
       number = next
@@ -144,8 +153,11 @@ struct FileReader: Sendable {
   }
 
   private mutating func readChunk(_ file: OpenedFile, _ path: String) -> Step? {
-    let bytes = file.read(at: offset, Int(min(Int64(Self.chunkBytes), remaining)))
+    let bytes = file.read(at: offset, Int(min(Int64(nextChunkBytes), remaining)))
+    let mayGrow = bytes.count == nextChunkBytes && request.isPlain && !request.wantsTimes
+    nextChunkBytes = mayGrow ? min(2 * nextChunkBytes, Self.chunkBytesMax) : Self.chunkBytes
     guard !bytes.isEmpty else { return nil }
+    opened = file
     let timed = withTimes(bytes)
     let count = Int64(timed?.text.count ?? bytes.count)
     offset += count

@@ -66,7 +66,7 @@ public final class FullDiskWatch {
   private func survey(_ given: DiskSurvey, at path: String) {
     let start = loop.now
     isSurveying = true
-    askEngine { [self] containers, images in
+    askEngine { [self] containers, stored in
       let places: [Place] = containers + volumes().map { (.volume($0.name), $0.path) }
       loop.submitWork(in: .outside) { [directory, volumesDirectory, store] () -> DiskSurvey in
         var disk = given
@@ -75,7 +75,7 @@ public final class FullDiskWatch {
         }
         disk.users = Self.measure(places + copies + Self.places(in: directory), on: disk.device)
         if Self.device(of: store.directory ?? containers.first?.path ?? "") == disk.device {
-          for (name, size) in images { disk.users[.image(name)] = size }
+          disk.users.merge(stored) { $1 }
         }
         disk.used = Self.usage(of: path)?.used ?? 0
         // Space may have been freed meanwhile.
@@ -92,18 +92,19 @@ public final class FullDiskWatch {
     }
   }
 
-  /// Finds the directories of the tasks' containers, and the MiB of each image. An engine that fails has none.
-  private func askEngine(then next: @escaping ([Place], [String: Int]) -> Void) {
+  /// Finds the directories of the tasks' containers, and the MiB of each image and of the build cache. An engine that
+  /// fails has none.
+  private func askEngine(then next: @escaping ([Place], [DiskSurvey.User: Int]) -> Void) {
     guard !engine.socket.isEmpty else { return next([], [:]) }
     var places: [Place] = []
-    var images: [String: Int] = [:]
+    var stored: [DiskSurvey.User: Int] = [:]
     var pendingCount = 0
     func ask(_ path: String, _ read: @escaping (JSONValue) -> Void) {
       pendingCount += 1
       engine.sendRequest("GET", path, within: Self.engineTimeout) { result in
         if let json = result.json { read(json) }
         pendingCount -= 1
-        if pendingCount == 0 { next(places, images) }
+        if pendingCount == 0 { next(places, stored) }
       }
     }
     ask("/containers/json") { [store] list in
@@ -125,10 +126,24 @@ public final class FullDiskWatch {
       ask("/images/json") { list in
         for image in list.array ?? [] {
           let name = image["RepoTags"]?.array?.first?.string ?? String((image["Id"]?.string ?? "").prefix(19))
-          images[name] = Int(clamping: (image["Size"]?.integer ?? 0) >> 20)
+          stored[.image(name)] = Int(clamping: (image["Size"]?.integer ?? 0) >> 20)
+        }
+        ask("/system/df?type=build-cache") { usage in
+          let imagesMB = stored.values.reduce(0, +)
+          stored[.buildCache] = Self.megabytes(ofCache: usage["BuildCache"]?.array ?? [], besideImages: imagesMB)
         }
       }
     }
+  }
+
+  /// A shared record should be part of an image. But with the containerd store, Docker 28.5.2 also calls those of
+  /// earlier stages shared, so what exceeds all images counts too.
+  private static func megabytes(ofCache records: [JSONValue], besideImages imagesMB: Int) -> Int {
+    func size(isShared: Bool) -> Int {
+      let sizes = records.filter { ($0["Shared"]?.bool == true) == isShared }.map { $0["Size"]?.integer ?? 0 }
+      return Int(clamping: sizes.reduce(0, &+) >> 20)
+    }
+    return size(isShared: false) + max(0, size(isShared: true) - imagesMB)
   }
 
   /// The kernel knows it for every store that uses overlayfs, also where the engine does not describe it.

@@ -92,11 +92,9 @@ final class OpenedFile: Sendable {
 
   /// Empty at EOF.
   func read(at offset: Int64, _ count: Int) -> [UInt8] {
-    var buffer = [UInt8](repeating: 0, count: count)
-    let read = unsafe buffer.withUnsafeMutableBytes {
-      unsafe pread(descriptor, $0.baseAddress, $0.count, off_t(offset))
+    unsafe [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
+      filled = max(0, unsafe pread(descriptor, buffer.baseAddress, count, off_t(offset)))
     }
-    return read > 0 ? Array(buffer[..<read]) : []
   }
 
   /// Nil unless it is a regular file of UTF-8 with at most `maximum` bytes. Reads no more than its stated size.

@@ -3,8 +3,8 @@ import Client
 import Reactor
 import Workload
 
-/// Keeps the blobs of pushed images on a node: follows the leader's orders, and fetches from other nodes through the
-/// leader (docs/internals/images.md).
+/// Keeps the blobs of pushed images on a node: follows the leader's orders, and fetches from other nodes
+/// (docs/internals/images.md).
 public final class BlobStore {
   /// Receives a reply, or any error as its `failure`.
   public typealias Completion = (ImageProgress) -> Void
@@ -15,6 +15,7 @@ public final class BlobStore {
   }
 
   let directory: BlobDirectory
+  let links: DirectLinks
   private let tasks: LoopTasks
   private let writes: SerialTasks
   private let fetches: SharedTasks<ImageReference, ImageProgress>
@@ -32,6 +33,7 @@ public final class BlobStore {
   init(path: String, _ tasks: LoopTasks) {
     directory = BlobDirectory(path: path)
     self.tasks = tasks
+    links = DirectLinks(on: tasks.loop)
     writes = SerialTasks(tasks)
     fetches = SharedTasks(tasks)
   }
@@ -46,8 +48,7 @@ public final class BlobStore {
   private func perform(_ order: ImageOrder) async throws -> ImageProgress {
     switch order.verb {
     case .survey: return try await inTurn { $0.survey(removing: Set(order.unwanted)) }
-    case .read:
-      return try await tasks.loop.work(in: .disk) { [directory] in directory.read(order.chunk, of: order.image) }
+    case .read: return try await serve(order.chunk, of: order.image)
     case .write: return try await accept(order.chunk, of: order.image)
     case .hold: return try await hold(order.image)
     }
@@ -67,6 +68,30 @@ public final class BlobStore {
   /// Runs work that may change files.
   func inTurn<Value: Sendable>(_ work: @escaping @Sendable (BlobDirectory) -> Value) async throws -> Value {
     try await writes.run { [tasks, directory] in try await tasks.loop.work(in: .bulk) { work(directory) } }
+  }
+
+  private func serve(_ chunk: ImageChunk, of image: PushedImage) async throws -> ImageProgress {
+    var reply = try await tasks.loop.work(in: .disk) { [directory] in directory.read(chunk, of: image) }
+    guard chunk.wantsOffer, !reply.data.isEmpty else { return reply }
+    var rest = ImageChunk()
+    rest.blob = chunk.blob
+    rest.offset = chunk.offset + reply.data.count
+    reply.offer = links.offer { [self] link in tasks.start { try await self.send(rest, of: image, over: link) } }
+    return reply
+  }
+
+  private func send(_ start: ImageChunk, of image: PushedImage, over link: DirectLink) async throws {
+    defer { link.close() }
+    var chunk = start
+    chunk.count = 4 * ChunkWindow.chunkBytes
+    while case let bytes = try await serve(chunk, of: image).data, !bytes.isEmpty, link.stream != nil {
+      try await callback { (finish: @escaping (()) -> Void) in
+        link.ended = { finish(()) }
+        link.send(bytes) { finish(()) }
+        return {}
+      }
+      chunk.offset += bytes.count
+    }
   }
 
   /// The chunks of a push may overtake each other.
@@ -136,7 +161,8 @@ public final class BlobStore {
     var lastFailure = ""
     for holder in holders {
       var unavailableBlobs: Set<Int> = []
-      let reads = ChunkReads(on: tasks.loop) { [self] in read($0, of: image.reference, from: holder, then: $1) }
+      let reads = ChunkReads(on: tasks.loop, links) { [self] in read($0, of: image.reference, from: holder, then: $1) }
+      defer { reads.close() }
       while var chunk = status.missing.first(where: { !unavailableBlobs.contains($0.blob) }) {
         let reply = try await reads.read(chunk, blobBytes: image.blobs[chunk.blob].size)
         guard reply.failure.isEmpty else {

@@ -43,6 +43,14 @@ enum Netlink {
     return ask(.socketDiagnostics, type: 18, isDump: true, request)
   }
 
+  /// Sends a transaction of nftables. The kernel carries it out during the call, and answers only with errors.
+  static func commit(_ batch: [UInt8]) -> Bool {
+    guard let descriptor = open(.netfilter) else { return false }
+    defer { close(descriptor) }
+    guard unsafe send(descriptor, batch, batch.count, 0) == batch.count else { return false }
+    return recv(descriptor, nil, 0, 0) < 0 && errno == EAGAIN
+  }
+
   private static func open(_ family: Family) -> Int32? {
     let kind = Int32(SOCK_RAW.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
     let descriptor = socket(AF_NETLINK, kind, family.rawValue)

@@ -1,5 +1,6 @@
 import Base
 import Client
+import Mesh
 import Reactor
 import Synchronization
 
@@ -9,10 +10,24 @@ struct RulesetVersion: Equatable, Sendable {
   private let generation: UInt16
   private let period: Int64
 
+  /// The transactions that have only changed elements of the agent's own sets, which nobody needs to look at.
+  private static let uncounted = Mutex<UInt16>(0)
+
   /// Nil if the kernel does not tell.
   static var current: RulesetVersion? {
     let period = (Loop.monotonicNow() - Instant.start).nanoseconds / Interval.minutes(5).nanoseconds
-    return Netlink.rulesetGeneration.map { RulesetVersion(generation: $0, period: period) }
+    return uncounted.withLock { count in
+      Netlink.rulesetGeneration.map { RulesetVersion(generation: $0 &- count, period: period) }
+    }
+  }
+
+  /// Returns false if the kernel has refused the changes, and made none. Blocks.
+  static func applyUncounted(_ changes: ElementChanges) -> Bool {
+    uncounted.withLock { count in
+      guard Netlink.commit(changes.batch) else { return false }
+      count &+= 1
+      return true
+    }
   }
 
   /// `current`, if it covers the rules of iptables, which it does not for the legacy variant. The first call blocks.

@@ -11,7 +11,7 @@ struct ControlGroup: Sendable {
   let cpu: String
   private let cpuset: String
 
-  private static let root = "/sys/fs/cgroup"
+  static let root = "/sys/fs/cgroup"
   static let isUnified = FileTree.status("\(root)/cgroup.controllers") != nil
   static let parentName = isUnified ? TaskSpecification.parentGroup : "nomad"
 
@@ -29,7 +29,7 @@ struct ControlGroup: Sendable {
     }
   }
 
-  private static func parent(_ controller: String) -> String {
+  static func parent(_ controller: String) -> String {
     isUnified ? "\(root)/\(parentName)" : "\(root)/\(controller)/\(parentName)"
   }
 
@@ -88,13 +88,13 @@ struct ControlGroup: Sendable {
   func setCores(_ cores: [UInt16]) { Self.set("\(cpuset)/cpuset.cpus", cores.coreList) }
 
   /// Creates a world-readable cgroup regardless of the agent's umask, because programs read their own limits there.
-  private static func makeDirectory(_ path: String) -> Bool {
+  static func makeDirectory(_ path: String) -> Bool {
     guard unsafe mkdir(path, 0o755) == 0 else { return errno == EEXIST }
     return unsafe chmod(path, 0o755) == 0
   }
 
   @discardableResult
-  private static func set(_ path: String, _ value: String) -> Bool {
+  static func set(_ path: String, _ value: String) -> Bool {
     let descriptor = unsafe open(path, O_WRONLY | O_CLOEXEC)
     guard descriptor >= 0 else { return false }
     defer { close(descriptor) }

@@ -6,7 +6,8 @@ import Reactor
 /// Has the kernel kill the task that is furthest beyond its reservation first, when the host's memory ends.
 ///
 /// The kernel would choose the largest process, and so kill a database for a neighbor's many small workers. Only tasks
-/// that may exceed their reservation are looked at, with one read each.
+/// that may exceed their reservation are looked at, with one read each. It also limits all tasks together, so that
+/// their memory ends before the agent's.
 final class MemoryRanks {
   private struct Entry {
     let processes: TaskProcesses
@@ -31,6 +32,8 @@ final class MemoryRanks {
   func set(_ task: TaskSpecification, processes: TaskProcesses?) {
     entries[task.id] = nil
     reservations[task.id] = processes == nil ? nil : task.memoryMB
+    if processes != nil { ControlGroup.keepControllers() }
+    limitAll()
     let mayExceed = task.memoryMaxMB < 0 || task.memoryMaxMB > task.memoryMB || task.config["memory_hard_limit"] != nil
     guard let processes, mayExceed, task.config["oom_score_adj"] == nil else { return }
     let mark = if case .inGroup(let name, _) = processes { name } else { "\(task.id.allocation).\(task.id.task)" }
@@ -47,6 +50,7 @@ final class MemoryRanks {
 
   /// Call it every few seconds.
   func update() {
+    limitAll()
     guard !entries.isEmpty, !isUpdating else { return }
     isUpdating = true
     let largest = reservations.values.max() ?? 0
@@ -64,6 +68,14 @@ final class MemoryRanks {
     }
   }
 
+  private func limitAll() {
+    guard !reservations.isEmpty else { return }
+    let reservedMB = reservations.values.reduce(0) { $0 + min($1, Self.hostMB) }
+    ControlGroup.limitParent(toMB: ControlGroup.sharedLimitMB(hostMB: Self.hostMB, reservedMB: reservedMB))
+  }
+
+  private static var hostMB: Int64 { (Int64(sysconf(Int32(_SC_PHYS_PAGES))) * Int64(getpagesize())) >> 20 }
+
   private static func cgroup(of process: Int32, mark: String) -> String? {
     let start = ControlGroup.isUnified ? "0::" : ":memory:"
     let lines = FileBytes.read("/proc/\(process)/cgroup")?.split(separator: "\n") ?? []
@@ -79,7 +91,6 @@ final class MemoryRanks {
     let names = ControlGroup.isUnified ? ["anon ", "shmem "] : ["total_rss ", "total_shmem "]
     let sizes = text.split(separator: "\n").filter { line in names.contains { line.hasPrefix($0) } }
       .compactMap { Int64($0.drop { $0 != " " }.dropFirst()) }
-    let hostMB = (Int64(sysconf(Int32(_SC_PHYS_PAGES))) * Int64(getpagesize())) >> 20
     let excessMB = (sizes.reduce(0, +) >> 20) - entry.reservedMB
     let score = score(excessMB: excessMB, largestReservationMB: largestReservationMB, hostMB: hostMB)
     if let last = entry.score, abs(score - last) < 10 { return entry }

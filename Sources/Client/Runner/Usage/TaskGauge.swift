@@ -2,7 +2,7 @@ import Base
 import Client
 import History
 
-/// Measures one running task. Once its cgroup is found, a sample reads two small files.
+/// Measures one running task. Once its cgroup is found, a sample reads three small files.
 struct TaskGauge: Sendable {
   private enum Source: Sendable {
     case unknown
@@ -22,6 +22,11 @@ struct TaskGauge: Sendable {
   private var last: (at: Instant, seconds: Double)?
   /// Nil until the task has been measured.
   private(set) var sample: UsagePoint?
+  /// The processes that the kernel had killed for lack of memory before the last sample, while the task went on. They
+  /// come one sample late, because a kill that ends the task is counted at its exit.
+  private(set) var workerKills: (count: Int64, cause: TaskExit)?
+  /// The kernel's count at the last sample, and by how much it had grown. Nil for a recovered task.
+  private var kills: (total: Int64, new: Int64)?
 
   /// Over a shorter time, the kernel's ticks would make up a peak.
   private static let spanMin = Interval.seconds(2)
@@ -41,6 +46,7 @@ struct TaskGauge: Sendable {
     cpuReserved = coreMegahertz > 0 ? Double(task.cpu) / Double(coreMegahertz) : 0
     self.processes = processes
     last = startedAt.map { ($0, 0) }
+    kills = startedAt.map { _ in (0, 0) }
   }
 
   /// Takes a sample of each. It blocks, and scans the host's processes once if some cgroup is not known.
@@ -55,8 +61,10 @@ struct TaskGauge: Sendable {
 
   private mutating func measure(_ usage: TaskUsage?, at now: Moment) {
     sample = nil
+    workerKills = nil
     guard last.map({ now.instant - $0.at >= Self.spanMin }) ?? true, let reading = read(usage, at: now.instant)
     else { return }
+    countKills()
     defer { last = (now.instant, reading.seconds) }
     guard let last else { return }
     let span = (now.instant - last.at).seconds
@@ -65,6 +73,24 @@ struct TaskGauge: Sendable {
     point.seconds = Int64(min(span, 60).rounded())
     (point.cpuReserved, point.memoryReserved, point.memoryLimit) = (cpuReserved, memoryReserved, memoryLimit)
     sample = point
+  }
+
+  private mutating func countKills() {
+    guard case .cgroup(let memory, _) = source,
+      let total = Self.sum(["oom_kill "], in: memory.dropLast(4) + (ControlGroup.isUnified ? "events" : "oom_control"))
+    else { return }
+    if let count = kills?.new, count > 0 {
+      var cause = TaskExit(code: 137, signal: 9)
+      cause.isOutOfMemory = true
+      cause.blameHostMemory(forCgroup: mark)
+      workerKills = (count, cause)
+    }
+    kills = (total, kills.map { total - $0.total } ?? 0)
+  }
+
+  /// A part of the path of the task's cgroup.
+  private var mark: String {
+    if case .inGroup(let name, _) = processes { name } else { "\(owner.allocation).\(owner.task)" }
   }
 
   /// The processor time so far, and the memory that the kernel could not take back. Nil if the task has ended.
@@ -86,7 +112,6 @@ struct TaskGauge: Sendable {
 
   /// Nil unless the task has a cgroup that counts both memory and processor time.
   private func cgroup(of usage: TaskUsage) -> Source? {
-    let mark = if case .inGroup(let name, _) = processes { name } else { "\(owner.allocation).\(owner.task)" }
     // The first process may be a launcher that stays outside.
     let all = usage.processes.prefix(4).lazy.compactMap { FileBytes.read("/proc/\($0.id)/cgroup") }
     guard let groups = all.first(where: { $0.contains(mark) }) else { return nil }

@@ -13,10 +13,15 @@ public final class UsageRecorder {
   /// How often `record` is to be called.
   public static let interval = Interval.seconds(10)
   private static let diskIntervalMin = Interval.minutes(5)
+  private static let reportInterval = Interval.minutes(4)
   /// More queries at a time are refused, so that they cannot queue up before other replies.
   private static let readsMax = 32
 
   var warn: (String) -> Void = { _ in }
+  /// Receives the event for a task that has lost a process for lack of memory.
+  var report: (TaskID, TaskReport) -> Void = { _, _ in }
+  /// A task keeps only its last events, so that one comes at most every few minutes.
+  private var reportedAt: [TaskID: Instant] = [:]
   private let loop: Loop
   private let allocations: String
   private let coreMegahertz: Int64
@@ -60,12 +65,26 @@ public final class UsageRecorder {
   }
 
   func handleEnd(of id: TaskID, _ outcome: TaskReport) {
+    reportedAt[id] = nil
     guard let gauge = gauges.removeValue(forKey: id), case .exited(let exit) = outcome, exit.isOutOfMemory else {
       return
     }
-    count(of: .host) { $0.kills = 1 }
+    record(kills: 1, exit, of: gauge)
+  }
+
+  private func recordWorkerKills(of id: TaskID, _ gauge: TaskGauge) {
+    guard let (count, cause) = gauge.workerKills else { return }
+    record(kills: count, cause, of: gauge)
+    guard reportedAt[id].map({ loop.now - $0 >= Self.reportInterval }) ?? true else { return }
+    reportedAt[id] = loop.now
+    let limit = cause.isCausedByHostMemory ? "the host's memory has run out" : "the task has reached its memory limit"
+    report(id, .message("The kernel has killed one of its processes, because \(limit)", details: cause.details))
+  }
+
+  private func record(kills: Int64, _ exit: TaskExit, of gauge: TaskGauge) {
+    count(of: .host) { $0.kills = kills }
     count(of: gauge.owner) { point in
-      point.kills = 1
+      point.kills = kills
       guard !exit.isCausedByHostMemory else { return }
       // The kernel kills when the memory reaches the limit, which may have taken less time than lies between samples.
       (point.memoryPeak, point.memoryPeakAt) = (gauge.memoryLimit, point.at)
@@ -91,6 +110,7 @@ public final class UsageRecorder {
       isMeasuring = false
       for (id, gauge) in zip(ids, measured) where gauges[id]?.run == gauge.run {
         gauges[id] = gauge
+        recordWorkerKills(of: id, gauge)
         if let sample = sample(of: gauge) { add(sample, of: gauge.owner) }
       }
     }

@@ -55,10 +55,12 @@ public struct Restic {
     let words = ["cat", "config", "--no-lock"]
     // restic retries an unreachable storage for a quarter of an hour.
     let limit = Loop.monotonicNow() + .seconds(60)
-    var found = try attempt(words, until: limit)
+    // An operator who has mistyped is waiting, whereas a backup may as well outlast a short outage.
+    let retries = creating ? 3 : Int.max
+    var found = try attempt(words, until: limit, retries: retries)
     if creating, !found.isSuccess, !found.errors.contains("wrong password") {
-      try requireSuccess(attempt(["init"], until: limit))
-      found = try attempt(words, until: limit)
+      try requireSuccess(attempt(["init"], until: limit, retries: retries))
+      found = try attempt(words, until: limit, retries: retries)
     }
     try requireSuccess(found)
     guard let id = try JSONValue(parsing: Array(found.errors.drop { $0 != "{" }.utf8))["id"]?.string else {
@@ -211,20 +213,27 @@ public struct Restic {
     return result.errors
   }
 
-  private func attempt(_ arguments: [String], input: Int32 = -1, output: Int32? = nil, until limit: Instant? = nil)
-    throws -> ProgramCall
-  {
+  /// Since 0.17, restic prints the cause of a failure, and then keeps trying for a quarter of an hour.
+  private func attempt(
+    _ arguments: [String], input: Int32 = -1, output: Int32? = nil, until limit: Instant? = nil, retries: Int = .max
+  ) throws -> ProgramCall {
+    let retry = "retrying after "
+    let isHopeless = limit.map { limit in
+      { (printed: String) in Loop.monotonicNow() > limit || printed.ranges(of: retry).count >= retries }
+    }
     let environment =
       ["RESTIC_REPOSITORY=" + repository.location, "RESTIC_PASSWORD=" + repository.password]
       + ["RESTIC_REPOSITORY_FILE=", "RESTIC_PASSWORD_FILE=", "RESTIC_PASSWORD_COMMAND="]
       + repository.credentials.map { "\($0.name)=\($0.value)" }
-    return try ProgramCall(
-      tool: ["restic", "--no-cache"] + arguments, environment: environment, input: input, output: output
-    ) {
-      try check()
-      guard let limit, Loop.monotonicNow() > limit else { return }
-      throw VolumeFailure("the repository does not answer; check its address, its credentials and the network")
-    }
+    let run = try ProgramCall(
+      tool: ["restic", "--no-cache"] + arguments, environment: environment, input: input, output: output,
+      isHopeless: isHopeless, check: check)
+    guard run.exitCode == nil else { return run }
+    let remedy = "check its address, its credentials and the network"
+    guard var cause = run.lastLine else { throw VolumeFailure("the repository does not answer; \(remedy)") }
+    if let start = cause.firstRange(of: retry) { cause = cause[start.upperBound...].drop { $0 != " " }.dropFirst() }
+    let words = repository.redacting(String(cause)).prefix(300)
+    throw VolumeFailure("restic cannot use the repository (\(words)); \(remedy)")
   }
 
   /// restic 0.14 has one exit code for all causes.

@@ -86,9 +86,10 @@ public struct VolumeWorker {
       return try backUp(zip(order.volumes, [scratch] + others).map { try VolumeCapture($0, $1, order.repository) })
     case .measure: return [try sender.measure(scratch.openSource(order.volume.path).view)]
     case .send:
-      try sender.send(order.pass, from: scratch.openSource(order.volume.path).view, since: order.snapshot.time)
+      let source = try scratch.openSource(order.volume.path)
+      try yieldingWhileTasksRun { try sender.send(order.pass, from: source.view, since: order.snapshot.time) }
     case .receive, .restore:
-      do { try fetch(scratch.room) } catch {
+      do { try yieldingWhileTasksRun { try fetch(scratch.room) } } catch {
         // A repeated move builds on what has arrived, unless that crowds the disk.
         keepsCopy = try order.verb == .receive && scratch.room.fits(DiskRoom.reservedBytes)
         throw error
@@ -99,6 +100,11 @@ public struct VolumeWorker {
     return [VolumeSnapshot()]
   }
 
+  /// Somebody waits for a restore, and for the later passes of a move.
+  private func yieldingWhileTasksRun(_ body: () throws -> Void) rethrows {
+    if order.verb == .restore || order.pass != .live { try body() } else { try ControlGroup.yieldingToTasks(body) }
+  }
+
   /// Saves the volumes as they are during one pause.
   private func backUp(_ captures: [VolumeCapture]) throws -> [VolumeSnapshot] {
     try Restic(order.repository, check: Self.requireAgent).requireSameRepository()
@@ -106,7 +112,7 @@ public struct VolumeWorker {
     // Each repetition has used up one of a capture's three methods.
     while true {
       do {
-        for capture in captures { try capture.prepare() }
+        try ControlGroup.yieldingToTasks { for capture in captures { try capture.prepare() } }
         for capture in captures { try capture.catchUp() }
         let remedy = captures.map(\.remedy).joined()
         let pause = try findWriters().freeze(within: order.repository.pauseMax, remedy: remedy) { checkTime in
@@ -116,7 +122,7 @@ public struct VolumeWorker {
           throw VolumeFailure("a task has started meanwhile; try again")
         }
         return try captures.map { capture in
-          var snapshot = try capture.upload(verifies: order.snapshot.isVerified)
+          var snapshot = try ControlGroup.yieldingToTasks { try capture.upload(verifies: order.snapshot.isVerified) }
           snapshot.pause = pause
           return snapshot
         }

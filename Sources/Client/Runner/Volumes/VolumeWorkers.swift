@@ -20,6 +20,11 @@ private final class VolumeWorkerLink {
   /// The writes that the worker has yet to take.
   private var writers: [VolumeWorkers.Completion] = []
   private var pollTimer: DelayedCall?, lease: DelayedCall?
+  /// A sender's output waits until it is known which way it takes. The receiver answers on the way that it was asked.
+  private var awaitsWay: Bool
+  private var direct: DirectLink?
+  private var directBytes = 0
+  private var usesLeader = false
 
   private static let readAheadBytes = 4 * ChunkWindow.chunkBytes
   /// How long output waits to become a full chunk.
@@ -35,6 +40,7 @@ private final class VolumeWorkerLink {
     self.order = order
     self.loop = loop
     self.answer = answer
+    awaitsWay = order.verb == .send
     let pairs = [ProgramRun.makeSocketPair(), ProgramRun.makeSocketPair()].compactMap { $0 }
     defer { for pair in pairs { close(pair.writer) } }
     do {
@@ -53,7 +59,39 @@ private final class VolumeWorkerLink {
     }
     if [data?.adopt(socket), messages?.adopt(pairs[1].reader)].contains(false) { cancel() }
     data?.write(order.workerLine)
+    if awaitsWay { data?.setReading(false) }
     renewLease()
+  }
+
+  func chooseWay(_ offer: DirectOffer?, _ links: DirectLinks) {
+    guard exchange(&awaitsWay, with: false) else { return }
+    links.open(offer) { [self] link in
+      if let link { connect(link) }
+      data?.setReading(true)
+    }
+  }
+
+  /// Has rsync's bytes pass this link, and not the leader.
+  func connect(_ link: DirectLink) {
+    guard data != nil, !usesLeader else { return link.close() }
+    direct = link
+    var isUsed = order.verb == .send
+    link.receive = { [weak self, unowned link] in
+      isUsed = true
+      link.stream?.setReading(false)
+      self?.data?.whenSent = { [weak link] in link?.stream?.setReading(true) }
+      self?.data?.write($0)
+    }
+    link.ended = { [weak self, unowned link] in
+      // A sender that has missed the proof goes through the leader.
+      guard let self, isUsed else { return }
+      if link.isLost {
+        let text = "the link to the other node is lost; repeat the command, which can go through the leader"
+        return end(VolumeWorkerMessage(kind: .failed, texts: [text]))
+      }
+      if data != nil { shutdown(socket, Int32(SHUT_WR)) }
+      data?.setReading(true)
+    }
   }
 
   func poll(_ completion: @escaping VolumeWorkers.Completion) {
@@ -64,7 +102,12 @@ private final class VolumeWorkerLink {
 
   /// Completes when the worker has taken the bytes, which holds the other node back.
   func write(_ order: VolumeOrder, _ completion: @escaping VolumeWorkers.Completion) {
-    guard let data else { return completion(.success(VolumeProgress())) }
+    if !order.data.isEmpty {
+      usesLeader = true
+      direct.take()?.close()
+    }
+    // The end of a direct link must not overtake its last bytes.
+    guard let data, direct == nil else { return completion(.success(VolumeProgress())) }
     for (order, completion) in input.add((order, completion), number: order.chunkNumber) {
       let isIdle = writers.isEmpty && order.data.isEmpty
       writers.append(completion)
@@ -86,6 +129,11 @@ private final class VolumeWorkerLink {
   }
 
   private func receive(data bytes: [UInt8]) {
+    if let direct {
+      directBytes += bytes.count
+      if direct.stream != nil { data?.setReading(false) }
+      return direct.send(bytes) { [weak self] in self?.data?.setReading(true) }
+    }
     if output.isEmpty { pollTimer.take()?.cancel() }
     output += bytes
     if output.count >= Self.readAheadBytes { data?.setReading(false) }
@@ -112,6 +160,7 @@ private final class VolumeWorkerLink {
     outcome = message
     for pipe in [data.take(), messages.take()] { pipe?.close() }
     lease.take()?.cancel()
+    if message.kind == .done { direct?.finish() } else { direct?.close() }
     _ = answer(.resume)
     writers += exchange(&input, with: ChunkSequence()).early.values.map(\.completion)
     finishWrites(isLast: false)
@@ -138,6 +187,7 @@ private final class VolumeWorkerLink {
     let results = output.isEmpty ? outcome?.results ?? [] : []
     var progress = VolumeProgress(results.map { VolumeProgress(result: $0) })
     progress.data = chunk
+    progress.directBytes = UInt32(clamping: exchange(&directBytes, with: 0))
     if !chunk.isEmpty || !results.isEmpty {
       chunkCount += 1
       progress.chunkNumber = chunkCount
@@ -189,6 +239,7 @@ public final class VolumeWorkers {
         return completion(.failure(.refused("the agent was restarted meanwhile; try again")))
       }
       if order.verb == .cancel { link.cancel() }
+      if order.verb == .poll { link.chooseWay(order.offer, runner.directLinks) }
       if order.verb == .write { link.write(order, completion) } else { link.poll(completion) }
     case .adopt, .retire:
       let directories = VolumeDirectories(parent: directory, id: id)
@@ -211,10 +262,13 @@ public final class VolumeWorkers {
       let ids = order.volumes.map(\.id)
       for link in links.values where link.order.volumes.contains(where: { ids.contains($0.id) }) { link.cancel() }
       do {
-        links[id] = try VolumeWorkerLink(order, command: [program, VolumeWorker.subcommand, directory], on: loop) {
+        let link = try VolumeWorkerLink(order, command: [program, VolumeWorker.subcommand, directory], on: loop) {
           [unowned self] in answer($0, about: order)
         }
-        completion(.success(.started))
+        links[id] = link
+        var progress = VolumeProgress.started
+        if order.verb == .receive { progress.offer = runner.directLinks.offer(opened: link.connect) }
+        completion(.success(progress))
       } catch {
         completion(.failure(.refused("\(error)")))
       }

@@ -15,7 +15,7 @@ int csystem_network_enter(const char *path);
 long csystem_network_read(const char *path, const char *file, void *buffer, long size);
 
 /// Opens a non-blocking TCP socket in the namespace at `path`. Returns it or a negative errno.
-int csystem_network_socket(const char *path, int family);
+int csystem_network_socket(const char *path, int family, int type, int protocol);
 
 /// Adds the route that the kernel gives a device for its IPv4 address, which is in host byte order. Returns 0 or a
 /// negative errno, which is -EEXIST if the main table has a route to that subnet.

@@ -45,6 +45,22 @@ public struct StreamChunk: Record, Hashable, Sendable {
     field("Payload", &payload)
   }
 
+  /// Finds the payload of a chunk of which only the beginning may have arrived. Nil unless the chunk begins at `offset`
+  /// as nomadd and Nomad write one without an error, and has more than 128 KiB, which no JSON frame has.
+  public static func largePayload(in bytes: RawSpan, at offset: Int) -> Range<Int>? {
+    var reader = MessagePackReader(bytes, at: offset)
+    do throws(WireError) {
+      guard try reader.readMapHeader() == 2, try reader.readString() == "Error", try reader.readNil(),
+        try reader.readString() == "Payload", try reader.peekKind() == .raw
+      else { return nil }
+      let count = try reader.readRawHeader()
+      return count > 128 << 10 ? reader.offset..<reader.offset + count : nil
+    } catch {
+      // The whole chunk is decoded later, which reports what is wrong with it.
+      return nil
+    }
+  }
+
   /// Encodes a caller's input in chunks of up to 32 KiB, followed by the end marker if `isLast`.
   public static func encode(_ bytes: [UInt8], isLast: Bool, into out: inout [UInt8]) {
     var offset = 0

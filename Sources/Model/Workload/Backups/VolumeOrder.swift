@@ -50,6 +50,8 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   public var isLast = false
   /// For `write`: the `chunkNumber` of the reply that has brought `data`.
   public var chunkNumber = 0
+  /// For `poll`: what the other node has offered at its start.
+  public var offer: DirectOffer?
 
   /// Marks a client that knows `companions`.
   public static let companionsAttribute = NodeAttribute("nomadd.volume_sets", "1")
@@ -75,6 +77,7 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
     field("Data", &data)
     field("IsLast", &isLast)
     field("ChunkNumber", &chunkNumber, .sparse)
+    field("Offer", &offer, .sparse)
   }
 }
 
@@ -88,6 +91,10 @@ public struct VolumeProgress: Record, Hashable, Sendable {
   public var chunkNumber = 0
   /// After the start of a worker: it numbers its chunks, and puts those that it gets in order. Version 0.2.0 does not.
   public var numbersChunks = false
+  /// After the start of `receive`: the way that does not lead through the leader.
+  public var offer: DirectOffer?
+  /// How many bytes have been sent that way since the last reply.
+  public var directBytes: UInt32 = 0
   /// After `adopt`, the volume's directory.
   public var path = ""
   /// Where `adopt` or `retire` has put the former directory; empty if there was none.
@@ -137,6 +144,8 @@ public struct VolumeProgress: Record, Hashable, Sendable {
     field("Data", &data)
     field("ChunkNumber", &chunkNumber, .sparse)
     field("NumbersChunks", &numbersChunks, .sparse)
+    field("Offer", &offer, .sparse)
+    field("DirectBytes", &directBytes, .sparse)
     field("Path", &path)
     field("FormerPath", &formerPath)
   }

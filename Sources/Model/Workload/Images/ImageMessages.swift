@@ -8,6 +8,8 @@ public struct ImageChunk: Record, Hashable, Sendable {
   public var offset = 0
   /// How many bytes a read asks for. Zero means `bytesMax`, which is also what version 0.2.0 sends.
   public var count = 0
+  /// A read asks for a `DirectOffer` of the blob's bytes after this chunk.
+  public var wantsOffer = false
   /// In an upload, they are compressed with gzip.
   public var data: [UInt8] = []
 
@@ -20,6 +22,7 @@ public struct ImageChunk: Record, Hashable, Sendable {
     field("Blob", &blob)
     field("Offset", &offset)
     field("Count", &count, .sparse)
+    field("WantsOffer", &wantsOffer, .sparse)
     field("Data", &data)
   }
 }
@@ -93,6 +96,7 @@ public struct ImageProgress: Record, Sendable {
   public var files: [String] = []
   /// What was read; empty if the node lacks the blob.
   public var data: [UInt8] = []
+  public var offer: DirectOffer?
   public var image: PushedImage?
   /// Why a node could not do its part; another might.
   public var failure = ""
@@ -113,6 +117,7 @@ public struct ImageProgress: Record, Sendable {
     field("Holders", &holders)
     field("Files", &files, .sparse)
     field("Data", &data, .sparse)
+    field("Offer", &offer, .sparse)
     field("Image", &image, .sparse)
     field("Failure", &failure)
     field("Damaged", &isDamaged, .sparse)

@@ -4,7 +4,7 @@ import Wire
 public struct NetworkFault: Error, Hashable, Sendable, CustomStringConvertible {
   /// The raw values are stored, so they must not change.
   public enum Code: String, Sendable {
-    case noTunnelProgram, noWireGuard, firewalldBlocks
+    case noTunnelProgram, noWireGuard, firewalldBlocks, containersCutOff
     /// The subject is the error.
     case hostError, cannotSave, noSubnet, engineRulesLost
     /// The subject is the table's name, and the command opens it.
@@ -47,6 +47,12 @@ public struct NetworkFault: Error, Hashable, Sendable, CustomStringConvertible {
     case .noTunnelProgram: ("the tunnel needs the program wg", "install wireguard-tools")
     case .noWireGuard: ("the kernel has no WireGuard", "install wireguard-go, and let it open /dev/net/tun")
     case .firewalldBlocks: ("firewalld blocks the private network", "run: firewall-cmd --reload")
+    case .containersCutOff:
+      (
+        "the host reaches the others, but its containers do not, as after an upgrade of Docker",
+        "have their network made anew, which restarts them: run 'docker rm -f $(docker ps -qf network=nomadd) && "
+          + "docker network rm nomadd' there"
+      )
     case .hostError: (subject, "correct that, and the agent tries again")
     case .engineRulesLost:
       ("the firewall has lost Docker's rules, and they cannot be replaced (\(subject))", "restart Docker on that host")

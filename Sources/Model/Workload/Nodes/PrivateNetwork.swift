@@ -20,6 +20,11 @@ public struct PrivateNetwork: Hashable, Sendable, CustomStringConvertible {
     /// An address of the second half. Number 1 is the gateway.
     public func container(_ number: UInt8) -> IPAddress { .v4(base + 256 + UInt32(number)) }
 
+    /// Whether the address is in `containers`.
+    public func isContainer(_ address: IPAddress) -> Bool {
+      if case .v4(let value) = address { value & ~0xFF == base + 256 } else { false }
+    }
+
     /// Whether either half has the address.
     public func contains(_ address: IPAddress) -> Bool {
       if case .v4(let value) = address { value &- base < Self.size } else { false }

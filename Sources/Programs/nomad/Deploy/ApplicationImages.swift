@@ -27,7 +27,8 @@ struct ImageBuild {
     // A quiet build prints all of its output if it fails.
     let start = call.flags.bool(.verbose) ? ["sh", "-c", "exec \"$@\" >&2", "sh"] + words : words + ["--quiet"]
     let isBuilt = try call.capture(start + arguments.dropFirst(), adding: environment).code == 0
-    defer { if isBuilt { engine.remove(tag: tag) } }
+    // A build can fail, or be interrupted, after it has set the tag.
+    defer { engine.remove(tag: tag, mayBeMissing: !isBuilt) }
     try ChildProgram.requireNoInterruption()
     guard isBuilt else {
       let hint = arguments.contains("--build-context") ? "; for additional_contexts, Docker needs buildx" : ""
@@ -140,7 +141,9 @@ struct ApplicationImages {
       guard response.status == 200 else { throw ImageCommands.error(response) }
       let progress = try client.json(response).as(ImageProgressView.self)
       guard progress.failure.isEmpty else {
-        throw ClientError(text: "nothing was released; check the name of \(image), and the login: \(progress.failure)")
+        throw ClientError(
+          text: "nothing was released; check the name of \(image), and the login, or if you have built it, run "
+            + "'nomad image push \(image)': \(progress.failure)")
       }
       if !progress.isBusy { return progress.digest }
     }

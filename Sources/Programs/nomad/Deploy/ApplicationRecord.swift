@@ -81,9 +81,12 @@ struct ApplicationRecord {
   private static let recentInputsMax = 6
 
   init(of job: String, _ client: APIClient) throws {
-    // A job's ID may have characters that a path may not.
-    let name = job.percentEncoded().replacing(".", with: "%2E").replacing("%", with: "~")
-    self.init(try GuardedVariable(reading: Self.prefix + name, client))
+    self.init(try GuardedVariable(reading: Self.path(of: job), client))
+  }
+
+  /// A job's ID may have characters that a path may not.
+  static func path(of job: String) -> String {
+    prefix + job.percentEncoded().replacing(".", with: "%2E").replacing("%", with: "~")
   }
 
   init(_ stored: GuardedVariable) {

@@ -61,8 +61,14 @@ struct ApplicationVolumes {
     }
     for stub in existing where job.hostVolumes.contains(stub.name) {
       guard let wanted = specifications[stub.name].map({ VolumeView(json: $0.json) }) else { continue }
+      func accessModes(of job: JobView?) -> Set<String> {
+        let all = job?.taskGroups.flatMap(\.volumes).map(\.value) ?? []
+        return Set(all.filter { $0.source == stub.name }.map(\.accessMode))
+      }
+      // An earlier deploy has added those that the job had then.
+      let modes = accessModes(of: job).subtracting(accessModes(of: hasRun ? current : nil))
+      guard !modes.isEmpty else { continue }
       let volume = try client.get(VolumeKind.host.path(stub.id), as: VolumeView.self)
-      let modes = job.taskGroups.flatMap(\.volumes).map(\.value).filter { $0.source == stub.name }.map(\.accessMode)
       let lacking = wanted.requestedCapabilities.filter {
         modes.contains($0.accessMode) && !volume.requestedCapabilities.map(\.accessMode).contains($0.accessMode)
       }

@@ -99,9 +99,11 @@ struct Checkout {
 
   private mutating func askGit() throws {
     // Each line has a letter, because any of them may be missing. A shallow clone does not know its first commit.
+    // `git describe --dirty` would lock the index, and an interruption can leave that lock behind.
     let script = """
       echo "m$(uname -n) $(cat /etc/machine-id) $(id -u) $(pwd -P)"
-      commit=$(git describe --always --dirty --abbrev=40 --exclude='*') || exit
+      commit=$(git rev-parse --verify HEAD) || exit
+      [ -z "$(git --no-optional-locks status --porcelain --untracked-files=no)" ] || commit=$commit-dirty
       echo "c$commit"; echo "r$(git config remote.origin.url)"; echo "p$(git rev-parse --show-prefix)"
       $(git rev-parse --is-shallow-repository) || echo "f$(git rev-list --first-parent --max-parents=0 HEAD)"
       """

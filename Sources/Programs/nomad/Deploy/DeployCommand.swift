@@ -159,6 +159,7 @@ struct DeployCommand {
       call.console.print("The servers release it; see 'nomad job status \(running.name)'.")
       return 0
     }
+    if !isChanged { ReleaseMonitor.readAhead(job: running.name, evaluation: reply.evalID, client) }
     let code = ReleaseMonitor.follow(job: running.name, evaluation: reply.evalID, client, call)
     guard code != 0 else { return try printAddresses(routes) }
     // A checkout without `.env` must not get the one that has just failed. Without a connection the release may still

@@ -55,11 +55,15 @@ struct RunningApplication {
   /// The job's variable is read only `withSecrets`.
   static func read(_ name: String, withSecrets: Bool, _ client: APIClient) throws -> Self {
     let path = "/v1/job/" + name.percentEncoded()
-    let versions = try client.getIfPresent(path + "/versions", as: JobVersionsView.self)?.versions ?? []
+    let variable = "nomad/jobs/" + name
+    // A deploy of a Compose file makes all of these reads before it decides.
+    let paths = ["/v1/var/" + ApplicationRecord.path(of: name), "/v1/var/" + variable, path + "/allocations"]
+    let reads = (paths + ["/v1/acl/token/self", "/v1/images"]).map { ($0, [Parameter]()) }
+    let reader = withSecrets ? client.expecting(reads + [("/v1/volumes", [("type", "host")])]) : client
+    let versions = try reader.getIfPresent(path + "/versions", as: JobVersionsView.self)?.versions ?? []
     let submission = try versions.first.flatMap {
       try client.getIfPresent(path + "/submission", [("version", "\($0.version)")], as: SubmissionView.self)
     }
-    let variable = "nomad/jobs/" + name
     var running = Self(
       name: name, namespace: client.namespace.isEmpty ? "default" : client.namespace, versions: versions,
       variables: submission?.variables ?? "", record: try ApplicationRecord(of: name, client),

@@ -28,6 +28,15 @@ struct ReleaseMonitor {
     }
   }
 
+  /// Sends the reads of a `follow` that needs only one look in one round trip.
+  static func readAhead(job: String, evaluation: String, _ client: APIClient) {
+    let path = "/v1/job/" + job.percentEncoded()
+    let parts = ["", "/evaluations", "/deployments", "/allocations", "", "/allocations"].map { path + $0 }
+    let paths = parts + (evaluation.isEmpty ? [] : ["/v1/evaluation/" + evaluation.percentEncoded()])
+    // `follow` reports a failure.
+    _ = try? client.expecting(paths.map { ($0, []) }).get("/v1/status/leader")
+  }
+
   private mutating func follow(_ evaluation: String) throws(ClientError) -> Int32 {
     let job = try persist { () throws(ClientError) in try submittedJob(evaluation) }
     guard job.periodic.isNull, !job.isParameterized else {

@@ -40,13 +40,14 @@ struct LocalEngine {
   }
 
   /// The image stays if it has another tag.
-  func remove(tag: String) {
-    guard (try? call.capture([program, "rmi", tag], isQuiet: true).code) != 0 else { return }
+  func remove(tag: String, mayBeMissing: Bool) {
+    guard (try? call.capture([program, "rmi", tag], isQuiet: true).code) != 0, !mayBeMissing else { return }
     call.console.error("Warning: '\(program) rmi \(tag)' has failed, so that tag stays.")
   }
 
   func save(_ name: String) throws -> Spool {
     let run = try call.capture([program, "save", name])
+    try ChildProgram.requireNoInterruption()
     guard run.code == 0 else {
       throw ClientError(text: "'\(program) save \(name)' has failed; is the image built here?")
     }

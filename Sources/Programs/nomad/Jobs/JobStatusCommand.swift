@@ -28,7 +28,8 @@ enum JobStatusCommand {
     }
     return call.attempt("Error querying job") {
       let isBrief = match.hasRuns || call.flags.bool(.short)
-      let job = try match.client.expecting(isBrief ? [] : details(of: match, call)).get(match.path, as: JobView.self)
+      let reader = match.client.expecting(isBrief ? [] : details(of: match, call))
+      let job = try call.expectingUILink(reader).get(match.path, as: JobView.self)
       if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(.array([try report(match, call)])) }
       let code = try JobStatusReport(job: job, match: match, call: call).print()
       call.printUILink(

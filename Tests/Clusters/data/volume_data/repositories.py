@@ -2,6 +2,7 @@
 import json
 import pathlib
 import re
+import shutil
 import subprocess
 
 from harness import Steps, eventually, expect, expect_in, in_turn, marks, peers, sandbox, shell, wait
@@ -136,3 +137,15 @@ def test_repositories(options):
     site.start_counter(Driver="podman", Config={
         "image": "docker.io/library/busybox:1", "network_mode": "none", "command": "sh", "args": ["-c", COUNTER]})
     in_turn(STEPS, site)
+
+
+@marks.root
+@marks.peers("restic")
+def test_restic_that_keeps_trying(options):
+    site = Site(options)
+    for host in site.clients:
+        shutil.copy(options.restic, host.root.parent / "bin")
+    site.repository = f"s3:http://{sandbox.ADDRESS}:9/closed"
+    output = site.enable(status=1)
+    expect_in(output, "restic cannot use the repository", "connection refused")
+    expect("retrying" in output, False)

@@ -1,4 +1,4 @@
-"""Every block of tutorial.md, taken from the page and run on three hosts with Docker, and judged from outside.
+"""Every block of tutorial.md, taken from the page and run on three current hosts, and judged from outside.
 
 The commands run as they are written, except for the join token and the addresses of the CA, ntfy and S3. Each must
 print the lines that the page shows. Only `nomad status` is repeated, because the page says to wait for its output.
@@ -9,6 +9,7 @@ import time
 
 from guides.recipes import pages
 from harness import acme, eventually, expect, expect_in, marks, passed, sandbox
+from harness.current import CurrentHost
 from harness.host import printed_tokens
 from monitoring.page.browser import Browser
 
@@ -199,12 +200,12 @@ def links(reader, sign_in_link):
 
 @marks.core
 @marks.docker
-@marks.peers("postgres", "bun", "traefik")
+@marks.peers("postgres", "bun", "traefik", "current_host")
 @marks.lasts(5)
 def test_tutorial(options):
     # As root, Chromium raises its own priority. In a session of its own that does not starve the tests beside it.
     os.setsid()
-    hosts = world.make_hosts(options)
+    hosts = world.make_hosts(options, kind=CurrentHost)
     pebble = world.start_ca(hosts)
     Phone.start()
     reader = Reader(hosts, {"ingress init": f"ingress init {pebble.options}", "https://ntfy.sh": Phone.URL})

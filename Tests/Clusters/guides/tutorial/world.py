@@ -55,12 +55,12 @@ def images(options):
     ]
 
 
-def make_hosts(options, count=3):
+def make_hosts(options, count=3, kind=Host):
     prepare(options.bin)
     pathlib.Path("/etc/resolv.conf").unlink(missing_ok=True)
     pathlib.Path("/etc/resolv.conf").write_text(f"nameserver {sandbox.ADDRESS}\n")
     acme.install_cli(options.bin)
-    hosts = [Host(f"host{number}") for number in range(1, count + 1)]
+    hosts = [kind(f"host{number}") for number in range(1, count + 1)]
     for host in hosts:
         (host.config / "test.hcl").write_text(SETTINGS)
         host.run(f"ip route add default via {sandbox.ADDRESS}")

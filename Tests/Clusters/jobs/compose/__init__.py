@@ -11,8 +11,8 @@ from harness.host import Host
 from harness.images import Image, start_docker
 
 
-def make_host(images):
-    host = Host("host")
+def make_host(images, kind=Host):
+    host = kind("host")
     (host.config / "cpu.hcl").write_text("client { cpu_total_compute = 4000 }\n")
     host.run(f"ip route add default via {sandbox.ADDRESS}")
     start_docker([host], [Image("busybox:1"), *images])

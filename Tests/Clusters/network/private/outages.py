@@ -1,8 +1,12 @@
 """A connection between two hosts ends at both ends or at neither, whichever of them is cut off for a while."""
 import contextlib
+import types
 
+from guides.tutorial.world import postgres_image
 from harness import Steps, cable, eventually, expect, expect_in, in_turn, marks
+from harness.images import start_docker
 
+from .site import routed
 from .speed import beside
 from .stable import Shop, await_in, group
 
@@ -106,3 +110,58 @@ def callers_prefer_a_near_instance_and_fall_back_on_a_far_one(shop):
 @marks.lasts(5)
 def test_outages(package):
     in_turn(STEPS, Shop())
+
+
+DATABASE = """job "db" {{
+  group "db" {{
+    {patient}
+    constraint {{
+      attribute = "${{node.unique.name}}"
+      value     = "second"
+    }}
+    network {{
+      port "sql" {{ to = 5432 }}
+    }}
+    service {{
+      name = "db"
+      port = "sql"
+    }}
+    task "db" {{
+      driver = "docker"
+      env {{
+        PGDATA            = "/tmp/data"
+        POSTGRES_PASSWORD = "secret"
+      }}
+      config {{
+        image      = "postgres:18.6"
+        entrypoint = ["sh", "-c", "mkdir /tmp/data; exec /bin/database"]
+        ports      = ["sql"]
+      }}
+    }}
+  }}
+}}
+"""
+
+
+@marks.docker
+@marks.peers("postgres")
+@marks.lasts(4)
+def test_transaction_through_outages(package, options):
+    """The caller is psql in a container of the first host, and the database's only instance is on the second."""
+    first, second = hosts = routed("first", "second")
+    start_docker(hosts, [postgres_image(options)])
+    first.run("nomadd init --client")
+    second.join(first.token("client"))
+    first.ask("cat >db.hcl <<'END'\n" + DATABASE.format(patient=PATIENT) + "END\nnomad job run db.hcl")
+    caller = DATABASE.format(patient="").replace('"db"', '"caller"').replace("second", "first")
+    first.run("nomad job run -", answer=caller)
+    psql = "docker exec -i -e PGPASSWORD=secret $(docker ps -qf name=^caller-) psql -qAt -U postgres -h db"
+    first.ask(f"{psql} -c 'create table t as select 0 as n'")
+    for count, seconds in enumerate((10, 60), 1):
+        first.run(f"""rm -f again; exec >session 2>&1; (echo 'begin; update t set n = n + 1; select 42;'
+            until [ -e again ]; do sleep 0.1; done; echo 'commit; select 43;') | {psql} &""")
+        await_in([first.root / "session"], "42")
+        with cut_off(types.SimpleNamespace(first=first, second=second)):
+            first.run(f"touch again; sleep {seconds}")
+        await_in([first.root / "session"], "43", 180)
+        expect(first.run(f"{psql} -c 'select n from t for update nowait'"), f"{count}\n")

@@ -249,6 +249,9 @@ function variablesOf({Source, Variables, VariableFlags}) {
   return all.filter((_, index) => !names[index] || names.lastIndexOf(names[index]) === index).join('\n').trimStart();
 }
 
+const FROM_COMPOSE = 'This job is made from a Compose file, and the next "nomad deploy" undoes what you change here. ' +
+  'Change that file instead: mem_limit for memory, cpus for processors, deploy.replicas for instances.';
+
 /**
  * Makes a draft from a job's stored source. Scaling creates a version without source, so earlier ones are tried too.
  */
@@ -258,7 +261,8 @@ async function stored(named) {
   for (let version = job.Version; version >= Math.max(0, job.Version - 5); version--) {
     const source = await submission(job, version);
     if (!source?.Source) continue;
-    const remark = version < job.Version &&
+    const isCompose = source.Format === 'json' && source.Variables?.includes('# nomad deploy: ');
+    const remark = isCompose ? FROM_COMPOSE : version < job.Version &&
       `This is the file of v${version}. The job has changed since; the plan shows what would be undone.`;
     return blank({...common, text: source.Source, variables: variablesOf(source), remark});
   }

@@ -41,6 +41,8 @@ function target(verdict, {Kind, Version}) {
 }
 
 function remedyButton(verdict, action) {
+  // Only a Compose application is deployed by its name. Its next deploy would undo an edit.
+  if (action.Kind === 'edit' && action.Command.startsWith('nomad deploy -name=')) return null;
   const found = target(verdict, action);
   if (typeof found !== 'string') {
     // Use the action's usual label, except that a restart here skips a restart delay and so reads "Retry".

@@ -11,6 +11,7 @@ struct DockerStore {
   private let cachePath: String
   /// Exists if `DirectOutput` can work with the engine.
   private var directOutputMarker: String { cachePath + "-output" }
+  private var cgroupParentPath: String { cachePath + "-cgroup" }
 
   /// The runtimes whose containers run on the host's kernel, and so can share a pipe with it.
   static let nativeRuntimes = ["runc", "crun", "nvidia", "io.containerd.runc.v2"]
@@ -23,12 +24,23 @@ struct DockerStore {
   /// Updates the cached values from the response to `GET /info`.
   func updateCache(_ info: JSONValue) {
     recordDirectOutputSupport(info)
+    recordCgroupParent(info)
     guard let found = info["DockerRootDir"]?.string.map({ $0 + "/containers" }), unsafe access(found, W_OK) == 0 else {
       unsafe unlink(cachePath)
       return
     }
     // Without this file, logs are read through the API, and each task gets an event that says so.
     if found != directory { _ = FileBytes.truncateAndWrite(cachePath, with: Array(found.utf8)) }
+  }
+
+  /// Where containers join the other tasks; nil if they stay where the engine puts them.
+  var cgroupParent: String? { FileBytes.read(cgroupParentPath).flatMap { $0.isEmpty ? nil : $0 } }
+
+  private func recordCgroupParent(_ info: JSONValue) {
+    let isRootless = info["SecurityOptions"]?.array?.contains("name=rootless") == true || info["Rootless"]?.bool == true
+    let driver = isRootless || getuid() != 0 ? nil : info["CgroupDriver"]?.string
+    let parent = driver.flatMap(ControlGroup.parent(forDriver:))
+    if parent != cgroupParent { _ = FileBytes.truncateAndWrite(cgroupParentPath, with: Array((parent ?? "").utf8)) }
   }
 
   var supportsDirectOutput: Bool { FileBytes.read(directOutputMarker) != nil }

@@ -5,7 +5,7 @@ import Mesh
 import Reactor
 
 /// Sends ICMP echo requests from the node's private address. The peer's kernel answers them, so a stopped agent does
-/// not look like a broken tunnel. Never blocks.
+/// not look like a broken tunnel.
 final class EchoSocket: Sendable {
   let address: IPAddress
   private let descriptor: Int32
@@ -17,11 +17,12 @@ final class EchoSocket: Sendable {
   private let request: [UInt8]
 
   /// Each socket sees all replies, and takes those of its own `series`, which is below 100.
-  init(from address: IPAddress, series: UInt8 = 0) throws(TaskFailure) {
+  init(from address: IPAddress, series: UInt8 = 0, in namespace: TaskNamespace? = nil) throws(TaskFailure) {
     request = [8, 0, 0x89, 0x9B - series, 0x6E, 0x64, 0, series]
     self.address = address
     let kind = Int32(SOCK_RAW.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
-    let descriptor = socket(AF_INET, kind, Int32(IPPROTO_ICMP))
+    let descriptor =
+      namespace.map { NetworkNamespace.icmpSocket(in: $0.path) ?? -1 } ?? socket(AF_INET, kind, Int32(IPPROTO_ICMP))
     self.descriptor = descriptor
     guard descriptor >= 0, unsafe SocketAddress(address, port: 0).withName({ unsafe bind(descriptor, $0, $1) }) == 0
     else {
@@ -45,6 +46,12 @@ final class EchoSocket: Sendable {
     _ = unsafe SocketAddress(echo.address, port: 0).withName {
       unsafe sendto(descriptor, packet, packet.count, 0, $0, $1)
     }
+  }
+
+  /// Whether a reply comes within a second. Blocks.
+  func awaitReply() -> Bool {
+    var wanted = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+    return unsafe poll(&wanted, 1, 1000) > 0 && !takeReplies().isEmpty
   }
 
   /// The replies that have arrived since the last call. `measured` gets the round trip of each.

@@ -2,8 +2,8 @@ import Client
 import Mesh
 import Workload
 
-/// What the agent knows about the rules in the kernel. While nobody else changes any, a new table costs one run of
-/// `nft`, and the same table none. The functions block.
+/// What the agent knows about the rules in the kernel. While nobody else changes any, new rules cost one run of
+/// `nft`, and new elements of sets none. The functions block.
 struct LoadedFirewall: Sendable {
   /// What is left for the operator to do about the host's own firewall.
   var fault: NetworkFault? { passFault ?? obstacle }
@@ -28,6 +28,8 @@ struct LoadedFirewall: Sendable {
       hasPasses = false
     } else if firewall == loaded {
       return
+    } else if let changes = loaded.flatMap(firewall.changes), RulesetVersion.applyUncounted(changes) {
+      return loaded = firewall
     }
     let script = firewall.script(replacing: ruleset)
     if let script { try PrivateHost.run(["nft", "-f", "-"], script) }

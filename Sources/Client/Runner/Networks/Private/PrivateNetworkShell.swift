@@ -45,6 +45,7 @@ public final class PrivateNetworkShell {
   public var serve: (PrivateNames) -> Void = { _ in }
   var warn: (String) -> Void = { _ in }
   var tasks: () -> [TaskID: TaskProcesses?] = { [:] }
+  var directLinks: DirectLinks? { didSet { directLinks?.isPeer = { [unowned self] in isPeer($0) } } }
 
   private let loop: Loop
   private var round: PrivateNetworkRound
@@ -187,10 +188,15 @@ public final class PrivateNetworkShell {
     timer?.cancel()
     replyTimer?.cancel()
     changes.close()
+    directLinks?.close()
     watch.close()
   }
 
   private var subnet: PrivateNetwork.Subnet? { node.flatMap { saved.subnet(ofNode: $0.id, in: round.host.network) } }
+
+  private func isPeer(_ address: IPAddress) -> Bool {
+    address != subnet?.node && saved.members.contains { round.host.network.subnet($0.subnet)?.node == address }
+  }
 
   private func scheduleTick() {
     timer = DelayedCall(on: loop, after: Self.interval) { [weak self] in
@@ -322,9 +328,13 @@ public final class PrivateNetworkShell {
     let due = tunnelDue
     tunnelDue = []
     isTunnelRunning = true
+    let containers = tasksByAddress.sorted { $0.key < $1.key }.compactMap { text, processes in
+      IPAddress(text).flatMap { input.subnet.isContainer($0) ? ($0, processes) : nil }
+    }
     loop.submitWork(in: .host) { [tunnel] () -> TunnelRound in
       var tunnel = tunnel
       tunnel.perform(input, due)
+      if due.contains(.tick) { tunnel.containers.probe(from: containers, to: tunnel.peers.answering) }
       return tunnel
     } completion: { [self] (finished: TunnelRound) in
       guard !isClosed else { return }
@@ -354,6 +364,7 @@ public final class PrivateNetworkShell {
     let subnet = tunnelInput?.subnet
     guard let node, subnet == nil || subnet == tunnel.input?.subnet else { return }
     reportFailure(round.failure ?? round.services.fault)
+    directLinks?.address = subnet?.node
     report(round.failure == nil ? subnet : nil, attributes(of: node, in: subnet))
   }
 
@@ -365,7 +376,8 @@ public final class PrivateNetworkShell {
     ]
     // The overview would take the advice for the cause of a broken path.
     let advice = tunnel.peers.hasBrokenPath ? nil : round.advice
-    let fault = [round.failure, engineFault, tunnel.fault, round.fault, advice].compactMap(\.self).first
+    let faults = [round.failure, engineFault, tunnel.fault, round.fault, tunnel.containers.fault, advice]
+    let fault = faults.compactMap(\.self).first
     return own.filter { !$0.value.isEmpty } + round.services.attributes + (fault?.attributes ?? [])
       + tunnel.peers.attributes
   }

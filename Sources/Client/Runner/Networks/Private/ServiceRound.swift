@@ -22,7 +22,7 @@ struct ServiceRound: Sendable {
   /// The connections to end. The shell takes it, so that the next round need not wait for that.
   var sweep: FlowSweep?
 
-  private var wanted: (plan: ServicePlan, rules: String)?
+  private var wanted: (plan: ServicePlan, rules: ServiceRules)?
   private(set) var loaded: ServicePlan?
   private var ended: Set<String> = []
   /// When each refusal was last seen.
@@ -43,11 +43,11 @@ struct ServiceRound: Sendable {
     return NetworkFault(.hostError, "jobs cannot be separated without a kernel module; run `modprobe br_netfilter`")
   }
 
-  /// Brings the directory in `saved` up to date, and returns the text for `PrivateFirewall.services`.
+  /// Brings the directory in `saved` up to date, and returns what belongs in `PrivateFirewall.services`.
   mutating func rules(
     _ input: Input, _ saved: inout SavedNetwork, in network: PrivateNetwork, _ subnet: PrivateNetwork.Subnet,
     agentPorts: [Int]
-  ) -> String {
+  ) -> ServiceRules {
     if let (shards, servers) = input.catalog {
       var next = saved.directory ?? ServiceDirectory()
       ended.formUnion(next.follow(shards, servers: servers, pool: ServicePool(network, members: saved.members)))

@@ -20,6 +20,7 @@ struct TunnelRound: Sendable {
   private(set) var input: Input?
   private(set) var peers = TunnelPeers()
   private(set) var fault: NetworkFault?
+  var containers = ContainerProbe()
 
   /// The index of the device that has been given `input`.
   private var configured: Int?

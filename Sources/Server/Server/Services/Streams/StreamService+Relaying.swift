@@ -76,7 +76,7 @@ extension StreamService {
       if let task = self.task(ofCaller: handle) {
         receiveFromCaller(task, bytes, &core, &effects)
       } else if let task = self.task(ofNext: handle) {
-        tasks[task]?.toCaller.append(bytes)
+        if !passOn(bytes, task, &core, &effects) { tasks[task]?.toCaller.append(bytes) }
         tasks[task]?.toCaller.uncreditedBytes += bytes.byteCount
         pump(task, &core, &effects)
       }
@@ -379,6 +379,16 @@ extension StreamService {
     guard task.toCaller.isEmpty, task.toCaller.isEnded, !task.toCaller.isDone else { return }
     tasks[id]?.toCaller.isDone = true
     closeCallerSide(id, &core, &effects)
+  }
+
+  /// Sends borrowed bytes to another agent, unless they have to wait or to be audited.
+  private func passOn(_ bytes: RawSpan, _ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) -> Bool
+  {
+    guard case .remote(let caller)? = tasks[id]?.caller, tasks[id]?.toCaller.isEmpty == true,
+      core.rpc.streamBacklog(caller) == 0, !core.audits.contains(.stream(caller))
+    else { return false }
+    core.rpc.sendStream(caller, at: core.now.instant, effects: &effects) { $0.append(contentsOf: bytes) }
+    return true
   }
 
   private mutating func pumpToCaller(_ task: inout StreamTask, _ core: inout ServerCore, _ effects: inout Effects) {

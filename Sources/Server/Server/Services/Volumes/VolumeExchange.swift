@@ -3,7 +3,8 @@ import Wire
 import Workload
 
 /// Decides the calls with which the leader follows one step on one node, or on the two nodes of a copy. It passes the
-/// output of each node's rsync to the other, with a `ChunkWindow` for each direction.
+/// output of each node's rsync to the other, with a `ChunkWindow` for each direction. Nodes that reach each other
+/// need only the receiver's `DirectOffer` from it.
 struct VolumeExchange {
   /// What `handle` needs to know about a call.
   struct Ticket {
@@ -21,6 +22,7 @@ struct VolumeExchange {
     let order: VolumeOrder
     var isStarted = false
     var numbersChunks = false
+    var offer: DirectOffer?
     /// A chunk counts from its poll until the other side has taken it.
     var chunksUnderWay = 0
     var window = ChunkWindow(4, limit: VolumeExchange.windowMax)
@@ -49,7 +51,9 @@ struct VolumeExchange {
     for (index, side) in sides.enumerated() where side.outcome == nil && sides.allSatisfy(\.isStarted) {
       while sides[index].chunksUnderWay < (mayOvertake ? side.window.size : 1) {
         sides[index].chunksUnderWay += 1
-        calls.append((Self.order(.poll, like: side.order), Ticket(side: index, verb: .poll, since: now)))
+        var poll = Self.order(.poll, like: side.order)
+        if sides.count == 2 { poll.offer = sides[1 - index].offer }
+        calls.append((poll, Ticket(side: index, verb: .poll, since: now)))
       }
     }
     return exchange(&calls, with: [])
@@ -72,6 +76,7 @@ struct VolumeExchange {
     default:
       sides[side].isStarted = true
       sides[side].numbersChunks = reply.numbersChunks
+      sides[side].offer = reply.offer
       // An order that needs no worker is answered with its result.
       if reply.result != nil { sides[side].outcome = reply }
     }

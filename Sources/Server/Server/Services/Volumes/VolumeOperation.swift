@@ -337,7 +337,7 @@ struct VolumeOperation {
       guard reply.parts.count <= plan.parts.count,
         reply.parts.allSatisfy({ ($0.path + $0.formerPath).utf8.count <= 8192 })
       else { return callFailure = "the answer of \(node) cannot be read" }
-      activity.sentBytes += Int64(reply.data.count)
+      activity.sentBytes += Int64(reply.data.count) + Int64(reply.directBytes)
       exchange.handle(reply, to: ticket, at: now)
     }
   }

@@ -81,6 +81,9 @@ def summary(requests, has_cores):
             found.setdefault("create", {**query, **body})
     # nomadd sends the address a second time, for Docker 20.10.
     found.get("create", {}).pop("MacAddress", None)
+    # On purpose, every container is in the cgroup of all tasks.
+    if found.get("create", {}).get("HostConfig", {}).get("CgroupParent", "").startswith(("/nomad", "nomad.slice")):
+        del found["create"]["HostConfig"]["CgroupParent"]
     # nomadd's default log driver differs on purpose. As a known difference, that would be listed for every case.
     log = found.get("create", {}).get("HostConfig", {}).get("LogConfig", {})
     if log.get("Type") == "local" and (log.get("Config") or {}).get("compress") == "false":
