@@ -53,12 +53,8 @@ class CurrentHost(Host):
     """The sandbox's directory, its name server, its names and its trusted certificates are those of the host too."""
 
     def __init__(self, name):
-        Host.count += 1
-        self.name, self.address = name, f"10.0.0.{100 + Host.count}"
-        self.label = f"{name[:10]}-{Host.count}"
-        folder = pathlib.Path(sandbox.HOME, self.label)
-        self.config, self.data, self.root = folder / "config", folder / "lib/nomadd", folder / "root"
-        self.journal, system = folder / "journal", pathlib.Path(f"/run/{self.label}")
+        folder = self._take_place(name)
+        system = pathlib.Path(f"/run/{self.label}")
         lower, programs = peers.path("current_host"), pathlib.Path(sandbox.HOME, "new/directory").read_text()
         sandbox.shell(f"""mkdir -p {system} {folder}/upper {folder}/work {self.config} {self.root}
             mount -t overlay -o lowerdir={lower},upperdir={folder}/upper,workdir={folder}/work root {system}

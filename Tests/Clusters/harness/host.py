@@ -92,13 +92,18 @@ class Host:
     """A machine. Its directories can be reached from outside as `config`, `data` and `root`, the home of root."""
     count = 0
 
-    def __init__(self, name):
+    def _take_place(self, name):
+        """Chooses the address and the paths. Returns the folder that holds those."""
         Host.count += 1
         self.name, self.address = name, f"10.0.0.{100 + Host.count}"
         self.label = f"{name[:10]}-{Host.count}"
         folder = pathlib.Path(sandbox.HOME, self.label)
         self.config, self.data, self.root = folder / "config", folder / "lib/nomadd", folder / "root"
         self.journal = folder / "journal"
+        return folder
+
+    def __init__(self, name):
+        folder = self._take_place(name)
         for part in ("config", "lib", "root", "drop-ins", "bin"):
             (folder / part).mkdir(parents=True)
         (folder / "machine-id").write_text(uuid.uuid4().hex + "\n")
