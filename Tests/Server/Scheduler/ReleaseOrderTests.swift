@@ -99,6 +99,21 @@ import Workload
     #expect(live == "a2 b1 c2")
   }
 
+  @Test func `a lost instance waits for its turn if no former version may take its place`() throws {
+    try release(shop(1))
+    // This version lacks web, and is superseded before it has stopped anything.
+    _ = player.cluster.register(try Job(job([group("db")])))
+    try run(shop(2))
+    let web = try #require(all.first { $0.groupName == "web" })
+    player.cluster.change(web.id) { $0.transition.migrates = true }
+    player.cluster.evaluate(try #require(player.cluster.job(web.jobKey)), Trigger.nodeDrain)
+    player.cluster.wait(1)
+    #expect(live == "db1 migrate2 proxy1")
+    try healthy("db")
+    end()
+    #expect(live == "db1 proxy1 web2")
+  }
+
   @Test func `instances that fail during a step come back as they were`() throws {
     try release(shop(1))
     try run(shop(2))

@@ -451,6 +451,8 @@ struct GroupReconciler {
     let isCurrent = classifier.runsCurrentVersion(allocation)
     // A step runs neither out of turn nor in a former version.
     if isStep, isHeld || (!isCurrent && fallback != nil) { return }
+    // If no former version may run, the place stays empty until the group's turn.
+    if isHeld, !isCurrent, fallback == nil { return }
     requests.append(
       PlacementRequest(
         name: allocation.name, job: isCurrent ? job : fallback ?? job, previous: allocation,
