@@ -2,6 +2,7 @@ import Audit
 import Base
 import Diagnostics
 import JSON
+import Scheduler
 import State
 import Testing
 import Wire
@@ -127,6 +128,20 @@ import Workload
     #expect(try refusal(1, servers + [.init(name: "old", knowsReboots: false)]).contains("old runs Nomad"))
     servers[2].isHealthy = false
     #expect(try refusal(2, servers).contains("host3 is not healthy"))
+  }
+
+  @Test func `no order is given while another server is not healthy, also after the decision`() throws {
+    for host in 1...3 { try boot(host) }
+    let healthy = (1...3).map { RebootServers.Server(name: "host\($0)", isLeader: $0 == 1) }
+    var run = try plan(2, healthy).run
+    (run.hosts[0].phase, run.hosts[0].bootID, run.updatedAt) = (.rebooting, "boot 1", server.now.wall)
+    let steps = healthy.indices.map { sick in
+      var servers = RebootServers(all: healthy)
+      servers.all[sick].isHealthy = false
+      return RebootStep(run, PlannerSnapshot(server.state, Fleet()), servers, .init(), at: server.now.wall)
+    }
+    #expect(steps.map(\.mayOrder) == [false, true, false])
+    #expect(steps[2].run.text.contains("host3 is not healthy"))
   }
 
   @Test func `a node that cannot reboot itself is refused by name, and nothing changes`() throws {

@@ -24,14 +24,24 @@ struct RebootServers: Sendable {
 
   /// Why the servers cannot do without the node's host now; nil if they can, or if there is only one voter.
   func obstacle(toRebooting node: Node) -> String? {
-    if all.count > 1, let sick = all.first(where: { !$0.isHealthy }) {
-      return "the server \(sick.name) is not healthy; 'nomad operator autopilot health' shows why"
-    }
+    if all.count > 1, let reason = Self.sickness(among: all) { return reason }
     let left = voterCount - on(node).count(where: \.isVoter)
     let needed = voterCount / 2 + 1
     guard voterCount > 1, left < needed else { return nil }
     return "rebooting \(node.name) would cost the quorum: \(needed) of \(voterCount) voters must stay up; "
       + "add a server, or reboot it by hand and accept the pause"
+  }
+
+  /// The same once the host may have begun to shut down, when only the other servers count.
+  func obstacle(toOrdering node: Node) -> String? {
+    let own = on(node).map(\.name)
+    return Self.sickness(among: all.filter { !own.contains($0.name) })
+  }
+
+  private static func sickness(among servers: [Server]) -> String? {
+    servers.first { !$0.isHealthy }.map {
+      "the server \($0.name) is not healthy; 'nomad operator autopilot health' shows why"
+    }
   }
 }
 

@@ -140,7 +140,7 @@ struct RebootService: Service {
     // The node is expected to be silent. If it counted as down, the instances that wait for it would be lost.
     let ttl = NodeService.baseTTL(nodes: state.nodeCount, core.configuration)
     nodes.livenessTracker.timers.arm(id, at: now + ttl + ttl + core.configuration.heartbeatGrace + Self.orderInterval)
-    if now >= orderDue ?? now { order(run.hosts[turn], id, &core, &effects) }
+    if next.mayOrder, now >= orderDue ?? now { order(run.hosts[turn], id, &core, &effects) }
   }
 
   private mutating func order(

@@ -20,6 +20,8 @@ struct RebootStep {
   private(set) var migrations: [Allocation] = []
   /// The host is back, and everything on it is healthy.
   private(set) var isSteady = false
+  /// The stored record says that the host reboots, and the servers can still do without it.
+  private(set) var mayOrder = false
 
   private let snapshot: PlannerSnapshot
   private let servers: RebootServers
@@ -106,7 +108,11 @@ struct RebootStep {
       evacuate(node, turn)
     } else if let refusal = observed.refusal {
       stop("\(host.name) could not reboot: \(refusal)")
+    } else if let reason = servers.obstacle(toOrdering: node) {
+      // A server has failed since the decision, which may have been another leader's.
+      wait("Waiting, because \(reason)", orStop: reason)
     } else {
+      mayOrder = true
       wait("Rebooting \(host.name)", orStop: "\(host.name) has not come back from its reboot")
     }
   }
