@@ -187,7 +187,7 @@ let package = Package(
     .target(name: "CAllocations", path: "Tools/Bench/CAllocations"),
     module("Testing/Harness", ["Crypto", "HTTP"], in: "Tools"),
     module("Simulators/RaftSimulator", ["Raft"], in: "Tools"),
-    module("Simulators/Simulator", ["Agent", "Discovery"], in: "Tools"),
+    module("Simulators/Simulator", ["Agent", "Compose", "Discovery"], in: "Tools"),
     executable(
       "Bench/nomad-bench",
       ["APIClient", "CAllocations", "CBench", "Discovery", "Harness", "Membership", "RPC", "Reactor", "Workload"],

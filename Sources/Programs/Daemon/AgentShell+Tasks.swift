@@ -55,7 +55,6 @@ extension AgentShell {
       runner.unclaimed = agent.client?.unclaimedAllocations ?? []
       let files = AllocationFiles(on: loop, settings: settings, runner: runner, receiver: self)
       self.files = files
-      handlers.serve(.lastWords, with: files.lastWords)
       let home = (storage.keepsTasks ? configuration.dataDirectory : nil) ?? storage.taskDirectory
       let directory = configuration.volumesDirectory ?? home + "/host_volumes"
       let workers = VolumeWorkers(directory: directory, settings, runner: runner, on: loop) { [unowned self] in
@@ -69,17 +68,14 @@ extension AgentShell {
       runner.diskWatch.volumesDirectory = directory
       runner.diskWatch.volumes = { [unowned self] in agent.client?.writableVolumes ?? [] }
       runner.logs.present = { [unowned self] in agent.client?.loggedAllocations ?? [] }
-      handlers.serve(.searchLogs, with: runner.logs.search)
-      handlers.serve(.volumeWork, with: workers.perform)
-      handlers.serve(.reboot) { [unowned self] order, answer in HostReboot.perform(order, on: loop, answer: answer) }
-      handlers.serve(.fetchImages, with: runner.prefetcher.fetch)
-      handlers.serve(.resolveImage, with: runner.prefetcher.resolve)
-      handlers.serve(.imageWork) { [blobs = runner.blobs] order, answer in blobs.perform(order) { answer(.success($0)) }
-      }
       runner.usage.open(storage.taskDirectory + "/usage.db", boot: HostSystem.bootID)
-      handlers.serve(.readUsage, with: runner.usage.read)
-      handlers.serve(.sampleTasks, with: runner.usage.sampleTasks)
-      handlers.serve(.keepTraffic, with: runner.usage.keep)
+      handlers = NodeHandlers(
+        fetchImages: runner.prefetcher.fetch, resolveImage: runner.prefetcher.resolve,
+        imageWork: { [blobs = runner.blobs] order, answer in blobs.perform(order) { answer(.success($0)) } },
+        volumeWork: workers.perform,
+        reboot: { [unowned self] order, answer in HostReboot.perform(order, on: loop, answer: answer) },
+        lastWords: files.lastWords, searchLogs: runner.logs.search, readUsage: runner.usage.read,
+        sampleTasks: runner.usage.sampleTasks, keepTraffic: runner.usage.keep)
       volumes = VolumePlugins(
         volumes: directory,
         plugins: configuration.volumePluginDirectory ?? (configuration.dataDirectory ?? home) + "/host_volume_plugins",

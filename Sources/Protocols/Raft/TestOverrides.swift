@@ -107,6 +107,17 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   /// A node obeys an order to remove data, although a later order to keep it has arrived first.
   case lateRemovalObeyed
 
+  // Bugs in releases and reboots.
+
+  /// Garbage collection deletes the allocation that shows that a step has run.
+  case finishedStepCollected
+  /// A release does not make a service wait for its step to end.
+  case stepNotAwaited
+  /// A node that does not answer counts as having fetched its images.
+  case silenceCountsAsFetched
+  /// A reboot takes every server for healthy.
+  case rebootIgnoresHealth
+
   /// The bugs found by the simulation of accidents with addresses.
   package static let ofAccidents: [PlantedBug] = [
     .joinLimitEndsMembers, .movedVoterEvictsAnother, .formerAddressNotDialled, .ownAddressIsFinal,
@@ -114,6 +125,10 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   ]
   /// The bugs found by the simulation of moves, restores and pushes.
   package static let ofData: [PlantedBug] = [.commitBeforeAdopt, .lateRemovalObeyed]
+  /// The bugs found by the simulation of releases and reboots.
+  package static let ofReleases: [PlantedBug] = [
+    .finishedStepCollected, .stepNotAwaited, .silenceCountsAsFetched, .rebootIgnoresHealth,
+  ]
   /// The bugs found by the simulation of failing tasks.
   package static let ofTasks: [PlantedBug] = [
     .nestingUnchecked, .writesDoNotWait, .parentsLaunch, .restartsDoNotPause, .restartAnsweredEarly, .exitForgotten,
@@ -123,5 +138,7 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
     .snapshotClaimsMore, .barrierRefused, .replacedServerFlaps, .heartbeatTimersGrow, .clustersMix,
     .addressesCountAsMachines, .detourForgotten, .catalogChangeLost,
   ]
-  package static let ofConsensus = allCases.filter { !(ofAgents + ofAccidents + ofTasks + ofData).contains($0) }
+  package static let ofConsensus = allCases.filter {
+    !(ofAgents + ofAccidents + ofTasks + ofData + ofReleases).contains($0)
+  }
 }

@@ -64,6 +64,7 @@ public struct AgentPlan: Sendable {
     public var shutdownDrain: ShutdownDrain?
     /// Besides those that every client has.
     var attributes: [NodeAttribute] = []
+    var driver = "raw_exec"
     var offersPorts = false
     var flaws: Set<PlantedClientBug> = []
 

@@ -19,7 +19,7 @@ extension Simulation {
   }
 
   public func start(_ agent: VirtualAgent) {
-    guard !agent.isRunning else { return }
+    guard !agent.isRunning, agent.system?.isRebooting != true else { return }
     agent.life += 1
     agent.isWithoutPower = false
     agent.fatal = nil
@@ -39,12 +39,12 @@ extension Simulation {
     if let plan = agent.plan.client, let state = agent.disk.client {
       var configuration = agent.plan.clientConfiguration(plan, state)
       if agent.runner != nil || agent.plugin != nil {
-        configuration.node.attributes.append(NodeAttribute(NodeIDTaken.bootAttribute, "boot \(agent.reboots)"))
+        configuration.node.attributes.append(NodeAttribute(NodeIDTaken.bootAttribute, agent.bootID))
       }
       client = ClientMachine(configuration: configuration, restoring: state, at: now, effects: &effects)
       let records = agent.disk.allocations.sorted { $0.key < $1.key }.map(\.value)
       client?.restore(allocations: records, traces: agent.runner?.traces ?? [], at: moment(agent), effects: &effects)
-      client?.setDrivers([NodeDriver("raw_exec")], at: now, effects: &effects)
+      client?.setDrivers([NodeDriver(plan.driver)], at: now, effects: &effects)
     }
     var settings = agent.plan.settings
     settings.api.hasACLs = server?.configuration.acl.isEnabled ?? false

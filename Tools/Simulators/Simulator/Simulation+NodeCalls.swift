@@ -5,17 +5,26 @@ import Server
 import Wire
 import Workload
 
+extension VirtualAgent {
+  /// Gives the machine the virtual counterparts of the daemon's handlers.
+  func serveNodeCalls(in simulation: Simulation) {
+    let volumes = VirtualVolumes(self, in: simulation)
+    let blobs = VirtualBlobs(self, in: simulation)
+    let images = VirtualImages(self, in: simulation)
+    let system = VirtualSystem(self, in: simulation)
+    (self.volumes, self.blobs, self.images, self.system) = (volumes, blobs, images, system)
+    func notSimulated<Request, Reply>(_: Request, _ answer: NodeHandlers.Completion<Reply>) {
+      answer(.failure(.refused("this call is not simulated")))
+    }
+    handlers = NodeHandlers(
+      fetchImages: images.fetch, resolveImage: notSimulated, imageWork: blobs.perform, volumeWork: volumes.perform,
+      reboot: system.reboot, lastWords: notSimulated, searchLogs: notSimulated, readUsage: notSimulated,
+      sampleTasks: notSimulated, keepTraffic: notSimulated)
+  }
+}
+
 /// The leader's calls to simulated nodes.
 extension Simulation {
-  /// Gives a machine the virtual counterparts of the daemon's handlers.
-  func serveNodeCalls(on agent: VirtualAgent) {
-    let volumes = VirtualVolumes(agent, in: self)
-    let blobs = VirtualBlobs(agent, in: self)
-    (agent.volumes, agent.blobs) = (volumes, blobs)
-    agent.handlers.serve(.volumeWork, with: volumes.perform)
-    agent.handlers.serve(.imageWork, with: blobs.perform)
-  }
-
   func carryOut(_ order: NodeOrder, _ agent: VirtualAgent) {
     agent.handlers.perform(order) { [unowned self, life = agent.life] answer in
       after(.zero) { [self] in turn(agent, life: life) { $0.answerOrder(order.request, answer, at: $1) } }

@@ -65,7 +65,7 @@ public final class Simulation {
     let agent = VirtualAgent(number: agents.count, plan: plan, random: &random)
     agent.clockSkew = random.interval(.milliseconds(-2000), .milliseconds(2000))
     agents.append(agent)
-    serveNodeCalls(on: agent)
+    agent.serveNodeCalls(in: self)
     let former = agentsByHost.updateValue(agent, forKey: plan.host)
     precondition(former == nil || former?.isRunning == false, "a running agent has \(plan.host)")
     return agent

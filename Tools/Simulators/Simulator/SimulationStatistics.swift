@@ -21,6 +21,8 @@ public struct SimulationStatistics: Sendable {
   /// Only those that were reported as successful.
   public var moves = 0, restores = 0, pushes = 0
   public var blobsRemoved = 0
+  /// Releases that have succeeded and failed, and the reboots that hosts have carried out.
+  public var releases = 0, failedReleases = 0, reboots = 0
   /// From the last start to a leader that all servers know.
   public var slowestFormation = Interval.zero
 
@@ -51,6 +53,9 @@ public struct SimulationStatistics: Sendable {
     a.restores += b.restores
     a.pushes += b.pushes
     a.blobsRemoved += b.blobsRemoved
+    a.releases += b.releases
+    a.failedReleases += b.failedReleases
+    a.reboots += b.reboots
     a.slowestFormation = max(a.slowestFormation, b.slowestFormation)
   }
 }
@@ -64,7 +69,8 @@ extension SimulationStatistics: CustomStringConvertible {
       + "\(Int(virtualTime.seconds)) s of virtual time, \(events) events"
     let data =
       pushes > 0 ? ", \(moves) moves, \(restores) restores, \(pushes) pushes, \(blobsRemoved) blobs removed" : ""
-    return "\(totals)\(data)" + (jobChanges > 0 ? ", \(jobChanges) job changes" : "")
+    let released = releases > 0 ? ", \(releases) releases, \(failedReleases) failed ones, \(reboots) reboots" : ""
+    return "\(totals)\(data)\(released)" + (jobChanges > 0 ? ", \(jobChanges) job changes" : "")
       + (taskStarts > 0 ? ", \(taskStarts) task starts" : "")
       + (slowestFormation > .zero ? ", slowest formation \(slowestFormation.milliseconds) ms" : "")
   }

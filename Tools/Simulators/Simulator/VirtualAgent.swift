@@ -49,18 +49,21 @@ public final class VirtualAgent {
   public internal(set) var responses: [VirtualRequest: HTTPResponse] = [:]
 
   let disk = VirtualDisk()
-  /// How often its machine has lost power.
+  /// How often its machine has lost power or was shut down.
   var reboots = 0
+  var bootID: String { "boot \(reboots)" }
   /// The tasks that run on its machine. They outlive the agent, but not a power cut.
   var tasks: Set<TaskID> = []
   /// Carries out starts and stops, with faults; nil: they always succeed.
   var runner: VirtualRunner?
   /// Gets the calls to the CSI plugins on its machine.
   var plugin: ((CSIDirective) -> Void)?
-  /// Answer the leader's calls, from `volumes` and `blobs`. A terminal has none of them.
+  /// Answer the leader's calls, from the four that follow. A terminal has none of them.
   var handlers = NodeHandlers()
   var volumes: VirtualVolumes?
   var blobs: VirtualBlobs?
+  var images: VirtualImages?
+  var system: VirtualSystem?
   /// When the work on volumes and blobs that has begun will be done.
   var filesBusyUntil = Instant.start
   /// When the host's link has sent what it was given.

@@ -41,8 +41,20 @@ enum TaskRole: String, CaseIterable {
   case bystander
   /// Its program does not exist: every start fails in the same turn.
   case broken
+  /// Exits with 1 at once, and passes no check.
+  case failing
 
   var finishes: Bool { [.batch, .prestart, .poststart, .poststop].contains(self) }
+}
+
+/// Knows what the tasks of a scenario do, and watches their runs.
+protocol TaskObserver: AnyObject {
+  func role(of task: TaskSpecification) -> TaskRole
+  func spawned(_ task: TaskSpecification, on agent: VirtualAgent)
+  /// The task has exited by itself.
+  func exited(_ id: TaskID, with code: Int)
+  /// The task's latest run was stopped, or a power cut has taken the run or the record of its exit.
+  func interrupted(_ id: TaskID)
 }
 
 /// The processes of one machine and its records of their exits, kept as `TaskRunner` keeps them: they outlive the
@@ -52,6 +64,7 @@ final class VirtualRunner {
     let id: TaskID
     /// Tells the runs of a task apart.
     let run: UInt64
+    let role: TaskRole
     var isSpawned = false
     var ignoresSignals = false
     var isStopping = false
@@ -60,7 +73,8 @@ final class VirtualRunner {
     /// The life of the agent that waits for its exit.
     var watcher: Int?
 
-    init(_ task: TaskSpecification) {
+    init(_ task: TaskSpecification, _ role: TaskRole) {
+      self.role = role
       id = task.id
       run = task.run
     }
@@ -82,6 +96,8 @@ final class VirtualRunner {
   var skipsSynchronising = false
   /// Called when a task has exited by itself.
   var exited: () -> Void = {}
+  /// Without one, a task's name is its role.
+  weak var observer: (any TaskObserver)?
   private unowned let simulation: Simulation
   private unowned let agent: VirtualAgent
   private let ledger: TaskLedger
@@ -113,6 +129,8 @@ final class VirtualRunner {
         if !skipsSynchronising { unsynchronised = [:] }
         report(id, .hook(.synchronised))
       }
+    case .check(let id, let number, _) where processes[id]?.role == .failing:
+      report(id, .checked(number: number, .failed("connection refused")))
     case .removeDirectory(let allocation):
       unsynchronised[allocation] = nil
       // The tasks of an allocation without a record are searched for and killed.
@@ -143,6 +161,9 @@ final class VirtualRunner {
   /// what was written in the last second.
   func agentDied(power: Bool) {
     unwritten = [:]
+    for (id, process) in processes where power && process.isSpawned && process.exit == nil {
+      observer?.interrupted(id)
+    }
     processes = processes.filter { $0.value.isSpawned && ($0.value.exit != nil || !power) }
     guard power else { return }
     for (id, record) in unsynchronised { agent.disk.allocations[id] = record }
@@ -151,6 +172,7 @@ final class VirtualRunner {
     for (id, process) in processes where process.endedAt + .seconds(1) > simulation.now {
       processes[id] = nil
       ledger.lostEnd(of: id)
+      observer?.interrupted(id)
     }
   }
 
@@ -166,8 +188,8 @@ final class VirtualRunner {
   func heal() {
     faults = TaskFaults()
     isDiskFull = false
-    for (id, process) in processes.sorted(by: { $0.key < $1.key }) where process.isSpawned {
-      if TaskRole(rawValue: id.task)?.finishes == true { end(process, TaskExit(code: 0), after: .seconds(1)) }
+    for (_, process) in processes.sorted(by: { $0.key < $1.key }) where process.isSpawned {
+      if process.role.finishes { end(process, TaskExit(code: 0), after: .seconds(1)) }
     }
   }
 
@@ -175,7 +197,7 @@ final class VirtualRunner {
 
   private func start(_ task: TaskSpecification) {
     ledger.starts(task.id, on: agent, isUnderWay: processes[task.id].map { $0.exit == nil } ?? false)
-    let role = TaskRole(rawValue: task.id.task) ?? .main
+    let role = observer?.role(of: task) ?? TaskRole(rawValue: task.id.task) ?? .main
     let faults = role == .bystander ? TaskFaults() : faults
     let fails = chance(faults.failedStarts)
     if role == .broken || unwritten[task.id.allocation] != nil || (fails && chance(0.5)) {
@@ -184,7 +206,7 @@ final class VirtualRunner {
       agent.process?.machine.handleTask(task.id, .failed(failure), at: simulation.moment(agent))
       return
     }
-    let process = Process(task)
+    let process = Process(task, role)
     processes[task.id] = process
     let delay = pause(upTo: chance(faults.slowStarts) ? .seconds(30) : .milliseconds(100))
     simulation.after(delay) { [self] in
@@ -193,18 +215,21 @@ final class VirtualRunner {
         processes[task.id] = nil
         return report(task.id, .failed(TaskFailure(.driver, "the engine does not answer", isFinal: false)))
       }
-      spawn(process, role, faults)
+      spawn(process, faults)
+      observer?.spawned(task, on: agent)
     }
   }
 
-  private func spawn(_ process: Process, _ role: TaskRole, _ faults: TaskFaults) {
+  private func spawn(_ process: Process, _ faults: TaskFaults) {
     process.isSpawned = true
     process.ignoresSignals = chance(faults.hangs)
     agent.tasks.insert(process.id)
     simulation.statistics.taskStarts += 1
-    if chance(faults.crashes) {
+    if process.role == .failing {
+      end(process, TaskExit(code: 1), after: pause(upTo: .milliseconds(500)))
+    } else if chance(faults.crashes) {
       end(process, TaskExit(code: simulation.random.below(3)), after: pause(upTo: .seconds(chance(0.5) ? 1 : 20)))
-    } else if role.finishes, !process.ignoresSignals || self.faults.hangs == 0 {
+    } else if process.role.finishes, !process.ignoresSignals || self.faults.hangs == 0 {
       end(process, TaskExit(code: 0), after: pause(upTo: .seconds(3)))
     }
     watch(process, .started)
@@ -251,7 +276,12 @@ final class VirtualRunner {
       agent.tasks.remove(process.id)
       simulation.note("\(process.id) exits with \(exit.code)")
       if exit.code == 0, !process.isStopping { ledger.succeeded(process.id) }
-      if !process.isStopping { exited() }
+      if process.isStopping {
+        observer?.interrupted(process.id)
+      } else {
+        observer?.exited(process.id, with: exit.code)
+        exited()
+      }
       guard agent.isRunning, process.watcher == agent.life else { return }
       if forgetsExits { processes[process.id] = nil }
       report(process.id, .exited(exit))

@@ -1,4 +1,5 @@
 import Base
+import History
 import RPC
 import Wire
 import Workload
@@ -15,14 +16,42 @@ public struct NodeOrder: Hashable, Sendable {
 public struct NodeHandlers {
   /// To be called exactly once, now or later.
   public typealias Completion<Reply> = (Result<Reply, NodeFailure>) -> Void
+  /// Answers one kind of call.
+  public typealias Handler<Request, Reply> = (Request, @escaping Completion<Reply>) -> Void
 
   private var handlers: [String: ([UInt8], @escaping (ForwardAnswer) -> Void) -> Void] = [:]
 
+  /// For an agent without a client, which refuses every call.
   public init() {}
+
+  /// Takes a handler for each call, so that the compiler asks both I/O layers for a new one.
+  public init(
+    fetchImages: @escaping Handler<ImageFetch, ImageFetchProgress>,
+    resolveImage: @escaping Handler<ImageFetch, ImageFetchProgress>,
+    imageWork: @escaping Handler<ImageOrder, ImageProgress>,
+    volumeWork: @escaping Handler<VolumeOrder, VolumeProgress>,
+    reboot: @escaping Handler<RebootOrder, RebootReply>,
+    lastWords: @escaping Handler<LastWordsRequest, LastWords>,
+    searchLogs: @escaping Handler<LogSearch, LogPage>,
+    readUsage: @escaping Handler<UsageQuery, UsageAnswer<UsageReport>>,
+    sampleTasks: @escaping Handler<UsageQuery, UsageAnswer<TaskSamples>>,
+    keepTraffic: @escaping Handler<TrafficDelivery, EncodedFields>
+  ) {
+    serve(.fetchImages, with: fetchImages)
+    serve(.resolveImage, with: resolveImage)
+    serve(.imageWork, with: imageWork)
+    serve(.volumeWork, with: volumeWork)
+    serve(.reboot, with: reboot)
+    serve(.lastWords, with: lastWords)
+    serve(.searchLogs, with: searchLogs)
+    serve(.readUsage, with: readUsage)
+    serve(.sampleTasks, with: sampleTasks)
+    serve(.keepTraffic, with: keepTraffic)
+  }
 
   /// Makes `handler` answer the call, in place of any earlier one.
   public mutating func serve<Request, Reply>(
-    _ call: NodeCall<Request, Reply>, with handler: @escaping (Request, @escaping Completion<Reply>) -> Void
+    _ call: NodeCall<Request, Reply>, with handler: @escaping Handler<Request, Reply>
   ) {
     handlers[call.name] = { body, answer in
       guard let request = try? Request(decoding: body.bytes) else { return answer(.unreadable) }

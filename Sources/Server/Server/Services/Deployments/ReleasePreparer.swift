@@ -158,6 +158,7 @@ struct ReleasePreparer {
     switch answer {
     case .success(let progress) where !progress.failure.isEmpty: release.failure = "on \(name), \(progress.failure)"
     case .success(let progress): if !progress.isBusy { release.fetched[node] = images }
+    case .failure where core.hasPlantedBug(.silenceCountsAsFetched): release.fetched[node] = images
     case .failure(let failure) where now - since >= Self.silenceMax:
       release.failure = "\(name) was to fetch images, and does not answer (\(failure.text)); see 'nomad node status'"
     case .failure: release.silent[node] = (since, now + Self.retryInterval)

@@ -1,4 +1,5 @@
 import Base
+import Raft
 import Region
 import Workload
 
@@ -48,12 +49,14 @@ struct RebootServers: Sendable {
 extension RebootServers {
   init(_ region: RegionMachine) {
     let suffix = "." + region.configuration.name
+    let ignoresHealth = region.configuration.testOverrides.plantedBug == .rebootIgnoresHealth
     all = region.serverHealth.map { one in
       let name = one.entry?.gossipName ?? one.server.address
       return Server(
         name: name.hasSuffix(suffix) ? String(name.dropLast(suffix.count)) : name,
-        address: one.entry.map { "\($0.address.host)" } ?? "", isVoter: one.server.isVoter, isHealthy: one.isHealthy,
-        isLeader: one.isLeader, knowsReboots: one.entry?.supports(.reboots) != false)
+        address: one.entry.map { "\($0.address.host)" } ?? "", isVoter: one.server.isVoter,
+        isHealthy: one.isHealthy || ignoresHealth, isLeader: one.isLeader,
+        knowsReboots: one.entry?.supports(.reboots) != false)
     }
   }
 }

@@ -34,11 +34,15 @@ struct GarbageCollector {
     if garbage.isPartial { deadline = core.now.instant }
     if let deadline, deadline > core.now.instant { isForced = false }
     let limit = core.configuration.allocationsPerWrite
+    var allocations = garbage.allocations
+    if core.hasPlantedBug(.finishedStepCollected) {
+      core.replica.state.forEachAllocation { if $0.isDone { allocations.append($0.id) } }
+    }
     var entries: [[UInt8]] = []
-    for start in stride(from: 0, to: max(garbage.evaluations.count, garbage.allocations.count), by: limit) {
+    for start in stride(from: 0, to: max(garbage.evaluations.count, allocations.count), by: limit) {
       let deletion = WorkDeletion(
         evaluations: Array(garbage.evaluations.dropFirst(start).prefix(limit)),
-        allocations: Array(garbage.allocations.dropFirst(start).prefix(limit)))
+        allocations: Array(allocations.dropFirst(start).prefix(limit)))
       entries.append(core.workEntry(.evaluationDelete, deletion))
     }
     return entries
