@@ -295,13 +295,13 @@ public final class TaskRunner {
     check.begin(in: tasks[id], lookups: checkLookups)
   }
 
-  private func addImageCheck(_ request: CheckRequest, of id: TaskID, to finding: ReadinessFinding) {
+  private func addImageCheck(_ request: CheckRequest?, of id: TaskID, to finding: ReadinessFinding) {
     let finish = { [report] (outcome: CheckOutcome?) in
       var finding = finding
       finding.imageCheck = outcome
       report(id, .probed(finding))
     }
-    guard let container = tasks[id] as? DockerTask else { return finish(nil) }
+    guard let request, let container = tasks[id] as? DockerTask else { return finish(nil) }
     container.inspect { [weak self] result in
       if let failure = result.failure { return finish(.failed(failure.text)) }
       guard let check = request.runningHealthCheck(of: result.json) else { return finish(nil) }

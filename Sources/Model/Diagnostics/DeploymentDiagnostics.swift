@@ -19,6 +19,7 @@ struct DeploymentDiagnostics {
       let summary = "Version \(failed.jobVersion) failed, and the job went back to version \(target)."
       var diagnostic = failureDiagnostic(failed, .warning, summary)
       diagnostic.remedy = "Correct what changed, and run the job again."
+      diagnostic.cause = sentences(diagnostic.cause, keptImages(since: target))
       diagnostic.actions.append(diagnostic.diff(failed.jobVersion))
       return diagnostic
     }
@@ -29,6 +30,7 @@ struct DeploymentDiagnostics {
       diagnostic.remedy = "The instances that it has not reached keep running. Remove the cause, and run: \(restart)"
       return diagnostic
     }
+    if let diagnostic = failureWithData(failed) { return diagnostic }
     let stable = observed.job.details?.stableVersion
     guard stable != nil || causes.isEmpty else { return nil }
     var diagnostic = failureDiagnostic(failed, .error, "The deployment of version \(failed.jobVersion) failed.")
@@ -45,6 +47,43 @@ struct DeploymentDiagnostics {
       diagnostic.remedy = "Run a corrected job, or revert so that the stored job equals version \(stable) again."
     }
     diagnostic.actions += [diagnostic.diff(failed.jobVersion), diagnostic.revert(to: stable)]
+    return diagnostic
+  }
+
+  /// The groups that run another image on their volumes than in an earlier version.
+  private func groupsAhead(of version: UInt64) -> [JobGroup] {
+    guard let details = observed.job.details, let older = details.versions.first(where: { $0.version == version })
+    else { return [] }
+    return details.job.groups.filter { group in
+      !details.job.specification.order.isStep(group.name) && older.groups.contains(where: group.takesDataForward)
+    }
+  }
+
+  private func keptImages(since version: UInt64) -> String {
+    let names = groupsAhead(of: version).map { $0.name }
+    return names.isEmpty ? "" : "The new image of \(listed(names)) stays, because it may have converted its data."
+  }
+
+  /// The diagnostic for a failure that a plain revert does not mend: one has been tried, or the data has gone forward.
+  private func failureWithData(_ failed: Deployment) -> Diagnostic? {
+    guard let details = observed.job.details, let stable = details.stableVersion else { return nil }
+    let ahead = groupsAhead(of: stable).filter { failed.groups[$0.name]?.healthy ?? 0 > 0 }
+    let wasReverted = details.job.isRollback
+    guard wasReverted || !ahead.isEmpty else { return nil }
+    let version = failed.jobVersion
+    let summary = wasReverted ? "Going back has failed too, in version \(version)." : "Version \(version) has failed."
+    var diagnostic = failureDiagnostic(failed, .error, summary)
+    let down = observed.groups.filter { $0.running + $0.done == 0 && $0.count ?? 0 > 0 }.map(\.name)
+    let state = down.isEmpty ? "" : "\(listed(down)) \(down.count == 1 ? "is" : "are") down."
+    diagnostic.cause = sentences(state, diagnostic.cause, ahead.isEmpty ? "" : keptImages(since: stable))
+    diagnostic.remedy = "To go forward, correct the job and release it again."
+    let suspects = ahead + details.job.groups.filter { down.contains($0.name) }
+    if let volume = suspects.flatMap({ $0.writtenVolumes }).min() {
+      let revert = ahead.isEmpty ? "" : "\(diagnostic.command("job revert", diagnostic.jobID, "\(stable)")), and "
+      diagnostic.remedy +=
+        " To go back, the data must go back too: \(revert)\(diagnostic.command("volume restore", volume))"
+    }
+    diagnostic.actions.append(diagnostic.diff(version))
     return diagnostic
   }
 

@@ -18,6 +18,8 @@ public struct IngressObservations {
   public static let variable = ScopedName("status", in: "ingress")
   /// The variable with the issuer's `TrafficReport`.
   public static let trafficVariable = ScopedName("traffic", in: "ingress")
+  /// The variable in which the issuer says how recent its report is, and the item with the index of the catalog.
+  public static let heartbeatVariable = ScopedName("heartbeat", in: "ingress"), catalogIndexItem = "catalog_index"
   /// The item of either variable that has the report.
   public static let item = "report"
   /// The item of `variable` that exists while the issuer runs but cannot work. Its text is only for the operator.
@@ -88,6 +90,7 @@ public struct IngressObservations {
     row.service = entry.service
     row.url = entry.url
     row.cause = entry.cause
+    row.isRouted = entry.isRouted
     row.expiresAt = entry.time(\.notAfter)?.unixMilliseconds ?? 0
     row.renewAt = entry.time(\.renewAt)?.unixMilliseconds ?? 0
     row.state = entry.state.rawValue

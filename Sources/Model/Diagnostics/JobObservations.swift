@@ -152,7 +152,9 @@ final class JobObservations {
   }
 
   /// The deployment that a diagnostic may be about.
-  private lazy var watchedDeployment = rolledBack ?? deployment.flatMap { $0.status == .successful ? nil : $0 }
+  private lazy var watchedDeployment =
+    deployment?.status == .failed
+    ? deployment : rolledBack ?? deployment.flatMap { $0.status == .successful ? nil : $0 }
   // Cached, because each allocation is compared with these two values and each access to `watchedDeployment` copies the
   // deployment.
   private lazy var watchedID = watchedDeployment?.id

@@ -11,6 +11,8 @@ extension Overview {
     public var cause = ""
     /// When the certificate expires, and when it is due for renewal.
     public var expiresAt: Int64 = 0, renewAt: Int64 = 0
+    /// As `IngressReport.Entry.isRouted`.
+    public var isRouted = false
 
     public init() {}
 
@@ -22,6 +24,7 @@ extension Overview {
       field("Cause", &cause)
       field("ExpiresAt", &expiresAt)
       field("RenewAt", &renewAt)
+      field("Routed", &isRouted)
     }
   }
 

@@ -48,6 +48,8 @@ public struct Overview: Record, Hashable, Sendable {
   public var jobs: [JobRow] = []
   /// By name.
   public var nodes: [NodeRow] = []
+  /// The index of the catalog that the jobs' host names describe; nil without an ingress.
+  public var ingressIndex: UInt64?
   /// When a job or an allocation last changed.
   public internal(set) var changedAt: Int64 = 0
   /// How many records were read to build the overview. Callers that poll derive their interval from this.
@@ -76,6 +78,7 @@ public struct Overview: Record, Hashable, Sendable {
     field("Notes", &notes, .omitEmpty)
     field("Jobs", &jobs)
     field("Nodes", &nodes)
+    field("IngressIndex", &ingressIndex, .omitEmpty)
     field("ChangedAt", &changedAt, .hidden)
     field("Effort", &scanCost, .hidden)
     field("IsForeign", &needsNomadLists, .hidden)

@@ -34,7 +34,7 @@ public struct IngressReport: Sendable {
     public var notAfter: Int64 = 0, renewAt: Int64 = 0, retryAt: Int64 = 0
     /// Since when the name has waited for its first certificate.
     public var pendingSince: Int64 = 0
-    /// Whether the proxies have accepted the name's routers.
+    /// Whether the proxies have accepted the name's routers, and send its requests only to the present instances.
     public var isRouted = false
     /// Whether another namespace has routes for the name, without the operator having given it to both by name.
     public var isShared = false

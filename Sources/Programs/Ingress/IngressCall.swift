@@ -19,4 +19,14 @@ package protocol IngressCall {
 
 extension IngressCall {
   var unixSeconds: Int64 { wallTime.unixSeconds }
+
+  /// Repeats `isDone`, at first quickly, until it is true or the pauses add up to so many seconds.
+  func poll(seconds: Int, until isDone: () throws -> Bool) rethrows {
+    var waited = 0
+    while try !isDone(), waited < seconds * 1000 {
+      let milliseconds = min(max(waited / 8, 40), 1000)
+      pause(milliseconds: milliseconds)
+      waited += milliseconds
+    }
+  }
 }

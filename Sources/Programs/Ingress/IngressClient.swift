@@ -97,6 +97,16 @@ package struct IngressClient {
   /// Returns an index that moves when a service of any namespace, or its health, changes.
   func catalogIndex() throws -> UInt64 { try api.getIndexed("/v1/services").index }
 
+  /// Returns when the catalog has moved on from `index`, or else after a second and a half.
+  func awaitCatalog(after index: UInt64, _ call: any IngressCall) {
+    do {
+      _ = try impatient.api.getIndexed("/v1/services", [("index", "\(index)"), ("wait", "1500ms")])
+    } catch {
+      // The caller reads the catalog next, and reports the failure then.
+      call.pause(milliseconds: 1000)
+    }
+  }
+
   private func change(_ method: String, _ path: String, at index: String, body: [UInt8]?) throws {
     let response = try api.sendUnchecked(method, "/v1/var/" + path, [("cas", index)], body: body)
     // The body of a conflict is the stored variable with its private key, which must not reach a log.

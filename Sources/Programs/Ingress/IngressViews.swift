@@ -12,6 +12,20 @@ struct TraefikRouterView: APIView {
   var errors: [String] { json.texts("error") }
 }
 
+/// An element of `/api/http/services` in Traefik's API.
+struct TraefikServiceView: APIView {
+  let json: JSONValue
+
+  /// The names of its routers, in lower case and without their provider.
+  var routers: [String] { json.texts("usedBy").map { $0.prefix { $0 != "@" }.lowercased() } }
+  /// Where it sends requests, each as `ADDRESS:PORT`.
+  var servers: [String] {
+    (json["loadBalancer"]?.rows("servers") ?? []).compactMap {
+      $0.text("url").split(separator: "/").last.map(String.init)
+    }
+  }
+}
+
 extension AgentConfigView {
   /// A range, `off`, or empty.
   var privateNetwork: String { json.text("PrivateNetwork") }
@@ -45,8 +59,11 @@ extension JobView {
 
 extension OverviewView {
   var showsIngress: Bool {
-    jobs.contains { !($0.urls + $0.requestedURLs).isEmpty } || (diagnostics ?? []).contains(where: \.isAboutIngress)
+    ingressIndex != nil || jobs.contains { !($0.urls + $0.requestedURLs).isEmpty }
   }
+
+  /// The index of the catalog that the issuer's report describes; nil without an ingress, and from nomadd 0.2.0.
+  var ingressIndex: UInt64? { json["IngressIndex"]?.integer.map { UInt64(clamping: $0) } }
 }
 
 extension DiagnosticView {

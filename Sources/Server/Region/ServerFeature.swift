@@ -12,11 +12,14 @@ public enum ServerFeature: Sendable {
   case preparedReleases
   /// As the leader, it continues a run of reboots.
   case reboots
+  /// It keeps the versions that scalings make apart from a job's releases.
+  case scalingHistory
 
   /// The oldest `RegionMachine.protocolVersion` that is released and has it. nomadd 0.2.0 has 7, and Nomad counts as 0.
   fileprivate var firstVersion: Int {
     switch self {
     case .signedIdentities, .alerts, .orderedGroups, .preparedReleases, .reboots: 7
+    case .scalingHistory: 8
     }
   }
 }

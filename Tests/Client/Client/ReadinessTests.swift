@@ -89,6 +89,30 @@ import Workload
     #expect(verdict(try start(isRequested: false, isCanary: true, before: [failing]), failing) == "healthy")
   }
 
+  @Test(arguments: [true, false]) func `a passing check is not enough while visitors are refused`(isRouted: Bool) throws
+  {
+    let check: Tree = ["Name": "c", "Type": "script", "Command": "true", "Interval": .seconds(1)]
+    let tags: Tree = isRouted ? ["traefik.enable=true"] : []
+    let port: Tree = ["Label": "http", "Value": 2000, "To": 80, "HostNetwork": isRouted ? "" : "public"]
+    let update: Tree = ["MaxParallel": 1, "HealthCheck": "checks", "HealthyDeadline": .seconds(100)]
+    var allocation = TestAllocation(
+      tasks: [("main", [("Driver", "docker"), ("Config", ["image": "app"])])],
+      group: [
+        ("Update", update), ("Meta", ["nomadd_ready": "true"]), ("Networks", [["ReservedPorts": [port]]]),
+        ("Services", [["Name": "web", "PortLabel": "http", "Tags": tags, "Checks": [check]]]),
+      ])
+    allocation.deployment = "22222222-474b-6b28-1f65-17cab3dfe365"
+    allocation.ports = [["Label": "http", "Value": 2000, "To": 80, "HostIP": "10.0.0.5"]]
+    var player = try AllocationPlayer(allocation)
+    player.report("main", .started)
+    player.wait(.seconds(1))
+    player.report("main", .checked(number: 1, .exited(code: 0, output: "")))
+    var local = finding([80])
+    local.loopbackPorts = [80]
+    #expect(verdict(player, local).contains("where it is \(isRouted ? "routed" : "published") (only on localhost"))
+    #expect(verdict(player, finding([80])) == "healthy")
+  }
+
   @Test func `ordinary instances, and groups that have turned checks off, are not judged`() throws {
     #expect(verdict(try start(isRouted: true, isRequested: false), finding([], check: 1)) == "healthy")
     #expect(verdict(try start(isRouted: true, mode: "task_states"), finding([], check: 1)) == "healthy")

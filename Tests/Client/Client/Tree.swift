@@ -52,6 +52,7 @@ struct TestAllocation {
   var tasks: [(String, [(String, Tree)])] = [("main", [])]
   var group: [(String, Tree)] = []
   var job: [(String, Tree)] = []
+  var otherGroups: [Tree] = []
   var ports: [Tree] = []
   /// The default identities, by task.
   var identities: [(String, Tree)] = []
@@ -72,7 +73,8 @@ struct TestAllocation {
       "AllocModifyIndex": .number(index), "ModifyIndex": .number(index), "CreateIndex": 10,
       "ClientStatus": .text(clientStatus), "PreviousAllocation": .text(previous), "DeploymentID": .text(deployment),
       "AllocatedResources": ["Shared": ["Ports": .list(ports)], "Tasks": .map(resources)],
-      "Job": .map([("ID", "job"), ("Name", "job"), ("Type", .text(type)), ("TaskGroups", [group])] + job),
+      "Job": .map(
+        [("ID", "job"), ("Name", "job"), ("Type", .text(type)), ("TaskGroups", .list([group] + otherGroups))] + job),
     ]
     guard !identities.isEmpty, case .map(let members) = value else { return value.pack(into: &bytes) }
     Tree.map(members + [("SignedIdentities", .map(identities))]).pack(into: &bytes)

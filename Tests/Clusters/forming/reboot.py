@@ -49,6 +49,21 @@ JOB = """job "{name}" {{
 """
 DATABASE = JOB.format(name="db", script="echo $NOMAD_ALLOC_ID >>/var/lib/data/starts; exec sleep 9999",
                       group='volume "data" {\ntype = "host"\nsource = "data"\n}')
+# Each group writes its name when it has stopped. The worker needs the store, and takes longer.
+ORDERED = 'job "queue" {\n%s}\n' % "".join(
+    f"""group "{name}" {{
+    meta {{ nomadd_after = "{after}" }}
+    update {{ min_healthy_time = "1s" }}
+    task "main" {{
+      driver = "raw_exec"
+      config {{
+        command = "/bin/sh"
+        args    = ["-c", "trap 'sleep {seconds}; echo {name} >>/var/lib/data/stops; exit' INT; sleep 9999 & wait"]
+      }}
+    }}
+  }}
+"""
+    for name, seconds, after in [("store", 0, ""), ("worker", 3, "store:started")])
 WEB = JOB.format(name="web", script="echo ok >web; exec busybox httpd -f -p $NOMAD_PORT_http", group=f"""count = 2
     shutdown_delay = "5s"
     network {{
@@ -162,6 +177,7 @@ def test_the_only_host(options):
     command = f"{options.bin}/nomad"
     with machines(options.bin, 1) as [host]:
         host.run(command, ["job", "run", "-"], DATABASE)
+        host.run(command, ["job", "run", "-"], ORDERED)
         expect_in(host.run(command, ["node", "reboot", "host1"], "n\n", status=1),
                   "db pauses: its volume data is on this host.", "host1 is the only server", "Nothing was changed")
         expect(host.ask("operator/reboot")["Run"], None)
@@ -172,6 +188,7 @@ def test_the_only_host(options):
         expect(await_end(host, 240)["Text"], "Rebooted host1.")
         expect_in(host.run(command, ["node", "reboot", "-yes", "host1"]), "rebooted within the last hour")
         first, second = (host.home / "lib/data/starts").read_text().split()
+        expect((host.home / "lib/data/stops").read_text().split(), ["worker", "store"])
         [node] = host.ask("nodes")
         expect((host.boots, first, node["SchedulingEligibility"]), (2, second, "eligible"))
         version = host.run(command, ["version"]).split()[1]

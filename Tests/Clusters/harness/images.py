@@ -30,7 +30,7 @@ class Image:
     def add_program(self, path):
         """Copies a program and its libraries to their own paths, and links it into /usr/local/bin."""
         # For a program that needs only the dynamic loader, ldd does not list that.
-        listing = sandbox.shell(f"ldd {path}; readelf -p .interp {path} 2>/dev/null")
+        listing = sandbox.shell(f"ldd {path} 2>&1 || true; readelf -p .interp {path} 2>/dev/null")
         libraries = re.findall(r"\s(/\S+)(?= \(|$)", listing, re.M)
         for file in (path, *libraries):
             shutil.copy(file, self.place(file))

@@ -9,7 +9,9 @@ import Testing
     regularExpressionError: { $0 == "(" ? "error parsing regexp: missing closing ): `(`" : nil })
 
   static let known = [
-    "reschedule-too-many": "the real server doubles the delay until its number overflows, and advises an interval of 0s"
+    "reschedule-too-many":
+      "the real server doubles the delay until its number overflows, and advises an interval of 0s",
+    "reschedule-delay-short": "the recording is of Nomad 1.11.3, and since 2.0.6 a delay of 1s is allowed",
   ]
 
   @Test func `user errors are reported with Nomad's messages`() throws {

@@ -30,6 +30,23 @@ import Testing
     table.claims.count { claim in if case .refused = claim.decision { true } else { false } }
   }
 
+  @Test func `a name is routed only when every proxy has given up the former instance`() throws {
+    let claim = try #require(NamespaceRoutes([instance(rule, address: "10.0.0.2")], settings).claims.first)
+    func proxy(_ servers: String...) -> ProxyState {
+      let routers = claim.routers.map { ($0, servers) }
+      let known = Dictionary(uniqueKeysWithValues: routers)
+      return ProxyState(routers: ["default": known.mapValues { _ in "" }], servers: ["default": known])
+    }
+    var machine = OutcomeMachine()
+    func confirm(_ other: ProxyState, at now: Int64) -> NameStatus {
+      machine.confirm([NameStatus(claim)], with: ["a": proxy("10.0.0.2:80"), "b": other], at: now)[0]
+    }
+    #expect(!confirm(proxy("10.0.0.1:80", "10.0.0.2:80"), at: 0).isRouted)
+    #expect(
+      confirm(proxy("10.0.0.1:80"), at: 5).problem?.cause == "The proxy at b does not serve the present instances.")
+    #expect(confirm(proxy("10.0.0.2:80"), at: 6).isRouted)
+  }
+
   @Test func `the most specific domain decides who may use a name`() {
     #expect(settings.domain(of: "a.b.example.com", in: "default") != nil)
     #expect(settings.domain(of: "a.team.example.com", in: "team") != nil)

@@ -33,6 +33,9 @@ final class Cluster: SchedulerSnapshot {
 
   func job(_ key: JobKey) -> Job? { jobs[key] }
   var claims: [VolumeClaim] = []
+  var releaseNeeds: (any ReleaseNeeds)?
+  /// Why the last release that was prepared cannot begin.
+  private(set) var obstacle: String?
   func volumeClaims(of job: JobKey) -> [VolumeClaim] { claims.filter { $0.job == job } }
   func evaluation(_ id: EvaluationID) -> Evaluation? { evaluations[id] }
   func versions(of job: JobKey) -> [Job] { versions[job] ?? [] }
@@ -247,6 +250,7 @@ extension Cluster {
       _ = blocked.add(plan.evaluation)
       return
     }
+    obstacle = plan.preparation?.obstacle
     commit()
     for next in plan.followUps { store(next) }
     commit()
@@ -322,12 +326,12 @@ extension Cluster {
     case .evaluate: break
     case .reschedule(let copies): for id in copies { change(id) { $0.transition.reschedules = true } }
     case .promote: promote(deployment)
-    case .fail(let description, let version):
+    case .fail(let description, _, _):
       change(deployment.id) {
         $0.status = .failed
         $0.statusDescription = description
       }
-      if let version, let old = versions[job.key]?.first(where: { $0.version == version }) {
+      if let old = action.revertedJob(after: deployment, among: versions[job.key] ?? []) {
         evaluate(register(old), Trigger.deploymentWatcher)
         return
       }

@@ -178,7 +178,8 @@ import Workload
     for version in server.state.versions(of: web).map(\.definition.author) {
       #expect(server.state.access.tokens[version.accessorID]?.name == version.name)
     }
-    #expect(server.state.job(web)?.automaticallyReverted.definition.author == JobAuthor(name: "auto_revert"))
+    #expect(
+      server.state.job(web)?.automaticallyReverted(keeping: []).definition.author == JobAuthor(name: "auto_revert"))
   }
 
   @Test func `the same job from somebody else is no change`() throws {

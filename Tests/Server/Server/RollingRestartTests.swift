@@ -58,6 +58,16 @@ import Workload
     #expect(server.state.versions(of: web).map(\.version) == [7, 6, 0])
   }
 
+  @Test func `scalings push no release out of the history`() throws {
+    try register()
+    for count in 2...9 {
+      let open = try #require(server.state.latestDeployment(of: web))
+      _ = try server.call(.deploymentFail, ["DeploymentID": .string("\(open.id)")])
+      _ = try server.call(.jobScale, ["JobID": "web", "Target": ["Group": "g"], "Count": .integer(Int64(count + 10))])
+    }
+    #expect(server.state.versions(of: web).map(\.version) == [8, 7, 6, 5, 4, 3, 0])
+  }
+
   @Test func `only a restart promotes its canaries and does not revert, whatever a posted job claims`() throws {
     let group: JSONObject = ["Update": ["Canary": 1, "AutoRevert": true]]
     func automatisms() throws -> [Bool] {

@@ -146,3 +146,26 @@ extension AllocationMachine {
 extension TaskHost {
   var bootID: String { attributes[NodeIDTaken.bootAttribute] ?? "" }
 }
+
+extension AllocationTable {
+  /// The allocations on this node that wait for the machine's group in a release, and have a task that runs.
+  func runningDependants(of machine: AllocationMachine) -> [AllocationMachine] {
+    let names = machine.job.specification.order.allDependants(of: machine.group.name)
+    guard !names.isEmpty else { return [] }
+    return machines.values.filter { other in
+      // The versions of a job may disagree about the order, and two allocations must not wait for each other.
+      other.job.key == machine.job.key && names.contains(other.group.name)
+        && other.tasks.contains(where: \.isActiveInDriver)
+        && !other.job.specification.order.allDependants(of: other.group.name).contains(machine.group.name)
+    }
+  }
+
+  /// The longest time that the tasks take to stop at a shutdown, each after its dependants; nil if none runs.
+  var shutdownTimeMax: Interval? {
+    machines.values.compactMap { machine in
+      let byGroup = Dictionary(grouping: runningDependants(of: machine), by: { $0.group.name })
+      let before = byGroup.values.compactMap { $0.compactMap(\.shutdownTimeMax).max() }
+      return machine.shutdownTimeMax.map { before.reduce($0, +) }
+    }.max()
+  }
+}

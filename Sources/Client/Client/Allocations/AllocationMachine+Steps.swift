@@ -8,7 +8,7 @@ extension AllocationMachine {
   mutating func advance(_ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]) {
     defer {
       releaseNetwork(into: &out)
-      logEvents(to: &effects.log)
+      for index in tasks.indices { tasks[index].logEvents(of: allocation, to: &effects.log) }
       ConsulLogins.advance(in: &self, at: now.instant, into: &out)
     }
     isPostponed = false
@@ -66,7 +66,9 @@ extension AllocationMachine {
   /// Restarts running tasks. A task that has several reasons reports the first.
   private mutating func advanceRestarts(_ context: Context, at now: Moment, into out: inout [TaskDirective]) {
     if context.isNodeIDTaken { stopForDuplicateNode(at: now, into: &out) }
-    if context.isHostShuttingDown, !context.isNeededAsPlugin { stopForShutdown(at: now, into: &out) }
+    if context.isHostShuttingDown, !context.isNeededAsPlugin, !context.hasDependantsAtShutdown {
+      stopForShutdown(at: now, into: &out)
+    }
     restartStrandedTasks(at: now, into: &out)
     restartUnhealthy(at: now, into: &out)
     resumeRestarts(at: now, into: &out)
@@ -87,11 +89,14 @@ extension AllocationMachine {
       // With `signalledAt` set, a task got its stop signal before the agent restarted. If the allocation is still
       // stopping, its `shutdown_delay` has passed already. Otherwise the signal is forgotten.
       for index in tasks.indices where tasks[index].signalledAt != nil {
-        if ending == nil { tasks[index].signalledAt = nil } else { ending?.startsAt = now.instant }
+        if ending == nil { tasks[index].signalledAt = nil } else { ending?.skipDelays(at: now.instant) }
       }
     }
     if (mustStop && !fetchesDiskForReplacement) || disconnectStopAt.map({ now.instant >= $0 }) ?? false {
       ending = AllocationEnding(cause: .stopped, startsAt: now.instant + (group.shutdownDelay ?? .zero))
+      if mustStop, !isForgotten, tasks.contains(where: \.isActiveInDriver) {
+        ending?.dependants = DependantsWait(of: group, in: job, at: now.instant)
+      }
       if tasks.contains(where: { $0.kind == .main && !$0.isDead }) { isInterrupted = true }
       // An allocation counts as unhealthy if it is stopped before it was healthy.
       if health != nil, allocation.desiredStatus != .run {
@@ -126,7 +131,9 @@ extension AllocationMachine {
   }
 
   private mutating func endTasks(at now: Moment, into out: inout [TaskDirective]) {
-    guard let ending, ending.isDeregistered, now.instant >= ending.startsAt || skipsDelays else { return }
+    if let wait = ending?.dependants, now.instant >= wait.endsAt || skipsDelays { ending?.dependants = nil }
+    guard let ending, ending.isDeregistered, ending.dependants == nil, now.instant >= ending.startsAt || skipsDelays
+    else { return }
     self.ending?.hasBegun = true
     let live = tasks.indices.filter { !tasks[$0].isDead && tasks[$0].kind != .poststop }
     guard let first = live.map({ tasks[$0].stopRank }).min() else { return }
@@ -300,20 +307,6 @@ extension AllocationMachine {
 
   // MARK: After a change
 
-  private mutating func logEvents(to log: inout LogSink) {
-    for index in tasks.indices where !tasks[index].unlogged.isEmpty {
-      for event in tasks[index].unlogged {
-        log.log(
-          .info, "client.alloc_runner.task_runner", "Task event",
-          [
-            "job": job.specification.key.id, "alloc_id": "\(id)", "task": tasks[index].task.name, "type": event.type,
-            "msg": event.message, "failed": "\(event.details["fails_task"] == "true")",
-          ])
-      }
-      tasks[index].unlogged = []
-    }
-  }
-
   /// Servers compute the reschedule time from `FinishedAt`, so it is set for tasks that lack it.
   private mutating func recordEnd(at now: Moment) {
     guard status.0.hasEnded else { return }
@@ -324,8 +317,10 @@ extension AllocationMachine {
 
   private mutating func watchHealth(at now: Moment) {
     guard var watch = health, !services.isStale else { return }
+    let wasReady = isReady
     let decision = watch.decide(tasks, services, at: now.instant)
     health = watch
+    if isReady != wasReady { isChanged = true }
     guard let decision else { return }
     health = nil
     isChanged = true

@@ -29,6 +29,8 @@ struct AllocationMachine: Sendable {
     var isHostShuttingDown = false
     /// Volumes of this allocation's CSI plugin have yet to be unmounted.
     var isNeededAsPlugin = false
+    /// The host is shutting down, and tasks that depend on this allocation have yet to exit.
+    var hasDependantsAtShutdown = false
     /// Another allocation holds a port that this one has yet to take.
     var portConflict: PortConflict?
     /// The allocations on this node that may have this allocation's sticky disk, oldest first.
@@ -224,7 +226,8 @@ struct AllocationMachine: Sendable {
     } else {
       allocation.health?.isHealthy = nil
       let mustGetTraffic = health?.mustGetTraffic ?? false
-      health = HealthWatch.isNeeded(job.type, fresh) ? HealthWatch(fresh, group, at: now.instant) : nil
+      let watch = HealthWatch(fresh, group, wasHealthy: knownHealth?.isHealthy == true, at: now.instant)
+      health = HealthWatch.isNeeded(job.type, fresh) ? watch : nil
       health?.mustGetTraffic = mustGetTraffic
     }
     setExpiry(at: now)
@@ -281,6 +284,9 @@ struct AllocationMachine: Sendable {
     case .lost:
       if tasks[index].stop != nil || tasks[index].state.hasFailed { return tasks[index].end(at: now) }
       recordLoss(of: index, at: now)
+    case .exited(let exit) where repeatsAfter(exit, of: tasks[index]):
+      recheckNetwork()
+      tasks[index].repeatRun(pace: RestartTracker.policy(of: tasks[index].task, in: group, job.type).delay, at: now)
     case .exited(let exit):
       tasks[index].addEvent(TaskEventType.terminated, exit.text, exit.details, at: now)
       if tasks[index].stop != nil, !tasks[index].isRestartWanted {
@@ -295,6 +301,12 @@ struct AllocationMachine: Sendable {
       if tasks[index].stop != nil { return tasks[index].end(at: now) }
       finishRun(index, failure.isFinal ? .final : .failure, at: now, &effects)
     }
+  }
+
+  /// Whether the exit ends one run of a worker that is meant to end and start again.
+  private func repeatsAfter(_ exit: TaskExit, of run: TaskRun) -> Bool {
+    group.releaseRules?.repeats == true && run.kind == .main && run.succeeds(with: exit) && !exit.isCausedByEngine
+      && run.stop == nil && !run.state.hasFailed && ending == nil && groupRestart == .none
   }
 
   mutating func finishRun(

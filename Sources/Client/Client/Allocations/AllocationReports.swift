@@ -16,7 +16,8 @@ struct AllocationReports: Sendable {
   private var retryAt = Instant.start
 
   static let delay = Interval.milliseconds(200)
-  /// The report of a failing check takes its instance out of DNS, so it waits only this long.
+  /// The report of a failing check takes its instance out of DNS, and one under `ReleaseRules` may let a release go on,
+  /// so they wait only this long.
   static let failureDelay = Interval.milliseconds(10)
   /// Bounds the search for a failing check, which is repeated after every event.
   private static let urgentCountMax = 128
@@ -29,15 +30,17 @@ struct AllocationReports: Sendable {
   mutating func schedule(_ core: ClientCore) {
     guard call == nil, core.allocations.hasServerAnswered, !core.allocations.unreported.isEmpty else { return }
     let hasUnfailedReport = core.allocations.unreported.contains { batches.failures(of: $0) == 0 }
-    let delay = Self.hasFailingCheck(core) ? Self.failureDelay : Self.delay
+    let delay = Self.hasUrgentReport(core) ? Self.failureDelay : Self.delay
     let due = max(core.now + delay, heldUntil, hasUnfailedReport ? core.now : retryAt)
     nextAt = earliest(nextAt, due)
   }
 
-  private static func hasFailingCheck(_ core: ClientCore) -> Bool {
+  private static func hasUrgentReport(_ core: ClientCore) -> Bool {
     core.allocations.unreported.count <= urgentCountMax
       && core.allocations.unreported.contains { id in
-        core.allocations.machines[id]?.services.histories.values.contains { history in history.failure != nil } == true
+        guard let machine = core.allocations.machines[id] else { return false }
+        return machine.services.histories.values.contains { $0.failure != nil }
+          || (machine.group.releaseRules != nil && machine.status.0 != .pending)
       }
   }
 
@@ -112,7 +115,7 @@ extension AllocationReport {
     self = machine.report(nodeID: host.nodeID)
     guard host.attributes[PrivateNetwork.Attribute.range] != nil else { return }
     // The address of a container that has ended may go to another job.
-    for run in machine.tasks where run.state.state == .running {
+    for run in machine.tasks where run.state.state == .running && (run.phase == .running || !run.hasRepeated) {
       if let address = machine.network.containers[run.task.name] { network.containers.append(address.host) }
     }
   }

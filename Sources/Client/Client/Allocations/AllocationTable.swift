@@ -356,6 +356,7 @@ struct AllocationTable: Sendable {
       isInCatalog: inCatalog.contains(machine.id), nextContact: nextContact,
       isIdentityUnconfirmed: isIdentityUnconfirmed, isNodeIDTaken: isNodeIDTaken,
       isHostShuttingDown: isHostShuttingDown, isNeededAsPlugin: isNeededAsPlugin(machine),
+      hasDependantsAtShutdown: isHostShuttingDown && !runningDependants(of: machine).isEmpty,
       portConflict: portConflict(of: machine), diskSources: holders, isDiskMissing: isDiskMissing(among: holders))
   }
 

@@ -11,8 +11,8 @@ enum PeerSubject: Hashable {
   case node(String)
   /// The token for that disk, after a transfer has failed.
   case migrateToken
-  /// The job's other allocations, which take turns to restart after a template has changed, and show a new one
-  /// where it must listen.
+  /// The job's other allocations, which take turns to restart after a template has changed, show a new one where
+  /// it must listen, and stop before one that they need.
   case siblings(JobKey)
 }
 
@@ -21,7 +21,9 @@ extension AllocationMachine {
     if case .locating(let node) = disk.phase { return .node(node) }
     if disk.phase == .renewingToken { return .migrateToken }
     if disk.phase == .awaitingEnd { return allocation.previousAllocation.map { .allocation($0) } }
-    return restartTurn.isWaiting || services.readiness.wantsSiblings ? .siblings(job.specification.key) : nil
+    let awaitsDependants = ending?.dependants != nil && !hasEnded
+    return restartTurn.isWaiting || services.readiness.wantsSiblings || awaitsDependants
+      ? .siblings(job.specification.key) : nil
   }
 }
 
@@ -109,6 +111,7 @@ struct PeerQueries: Sendable {
           for id in waiters {
             core.allocations.change(id) {
               $0.handle(siblings: siblings, at: now)
+              $0.ending?.dependants?.take(siblings: reply.allocations, at: now.instant)
               $0.services.readiness.take(siblings: reply.allocations, of: $0.allocation)
             }
           }

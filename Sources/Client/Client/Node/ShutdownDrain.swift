@@ -71,9 +71,7 @@ struct DrainProgress: Sendable {
 
   /// Makes the allocations stop their tasks at their next step. Nil if no task runs.
   init?(stoppingTasksOf core: inout ClientCore, at now: Instant) {
-    guard !core.isStopped, let longest = core.allocations.machines.values.compactMap(\.shutdownTimeMax).max() else {
-      return nil
-    }
+    guard !core.isStopped, let longest = core.allocations.shutdownTimeMax else { return nil }
     core.allocations.isHostShuttingDown = true
     core.allocations.advancesAt = now
     // Drivers clean up after a task before they report its exit.
@@ -90,8 +88,8 @@ struct DrainProgress: Sendable {
   mutating func advance(isReporting: Bool, _ core: inout ClientCore, _ effects: inout Effects) -> Step {
     if case .shuttingDown(let deregisteredBy) = stage {
       nextAt = core.now + Self.pollInterval
-      // CSI plugins wait for the tasks of other allocations.
-      if !core.persisted.csiMounts.isEmpty { core.allocations.advancesAt = core.now }
+      // CSI plugins, and groups that others need, wait for the tasks of other allocations.
+      core.allocations.advancesAt = core.now
       if core.allocations.machines.values.contains(where: { $0.tasks.contains(where: \.isActiveInDriver) }) {
         return core.now < endsAt
           ? .inProgress : .finished(failure: "some tasks have not exited after their kill_timeout")

@@ -239,7 +239,7 @@ extension AllocationMachine {
   /// that is migrated, rescheduled or added waits until its health is decided. Members of a cluster that look each
   /// other up wait only while they start, because they may have to find each other before any of them passes.
   private func needsProbation(at now: Instant) -> Bool {
-    guard allocation.health?.isHealthy != true else { return false }
+    guard allocation.health?.isHealthy != true, !allocation.isAlone(in: group, of: job) else { return false }
     if isSuccessor, allocation.deploymentID != nil { return true }
     guard joinsOthers, health != nil else { return false }
     if serviceNamesInTemplates.isDisjoint(with: services.defined.map(\.name)) { return true }
@@ -315,7 +315,7 @@ extension AllocationMachine {
     recordResult(of: run, at: now)
     if run.problem == nil, services.histories[run.check.id]?.failure == nil {
       run.hasPassed = true
-      if let task = run.awaitedTask, !isBetweenRuns(task) { run.awaitedTask = nil }
+      if let task = run.awaitedTask, !tasks.isBetweenRuns(task) { run.awaitedTask = nil }
     }
     let isFailure = outcome.problem != nil && (run.check.restartsOnWarnings || !outcome.isWarning)
     run.count(isFailure: isFailure, at: now.instant)
@@ -345,7 +345,7 @@ extension AllocationMachine {
       let check = run.check
       guard check.restartLimit > 0, run.failures >= check.restartLimit else { continue }
       services.checks[position].failures = 0
-      if check.task.isEmpty, !hasTaskToProbe(check) { continue }
+      if check.task.isEmpty, !tasks.hasTaskToProbe(check) { continue }
       if check.task.isEmpty { groupRestart.raise(to: .runningTasks) }
       let reason = TaskEvent.restartReason(forCheck: check.name)
       for index in tasks.indices where check.task.isEmpty || check.task == tasks[index].task.name {
@@ -354,19 +354,33 @@ extension AllocationMachine {
     }
   }
 
-  /// Whether a group check has a running task to probe. It is bound to fail while only prestart tasks run, or while its
-  /// service's task waits to start. If the service names no task, that may be any main task.
-  private func hasTaskToProbe(_ check: ServiceCheck) -> Bool {
-    let named = tasks.filter { $0.task.name == check.servingTask && $0.kind != .poststop }
-    let main = tasks.filter { $0.kind == .main }
-    return main.contains { $0.phase == .running }
-      && (named.isEmpty ? main : named).allSatisfy { $0.phase == .running || $0.isDead }
-  }
-
   /// Sends a restart's stop signal once the task's services have had time to deregister.
   mutating func continueRestarts(at now: Instant, into out: inout [TaskDirective]) {
     for index in tasks.indices where tasks[index].isRestartWanted {
       if case .delayed(let until) = tasks[index].stop, now >= until { sendStop(index, into: &out) }
     }
+  }
+}
+
+extension Allocation {
+  /// Whether nothing serves in this allocation's place, so that it is found as at the job's first start. The checks of
+  /// several groups may need each other.
+  fileprivate func isAlone(in group: JobGroup, of job: Job) -> Bool {
+    guard group.count == 1, job.type == .service, health?.isCanary != true else { return false }
+    func names(_ group: JobGroup) -> [String] { (group.services + group.tasks.flatMap(\.services)).map { $0.name } }
+    let own = Set(names(group))
+    return group.releaseRules != nil
+      || job.groups.allSatisfy { $0.name == group.name || own.isDisjoint(with: names($0)) }
+  }
+}
+
+extension [TaskRun] {
+  /// Whether a group check has a running task to probe. It is bound to fail while only prestart tasks run, or while its
+  /// service's task waits to start. If the service names no task, that may be any main task.
+  fileprivate func hasTaskToProbe(_ check: ServiceCheck) -> Bool {
+    let named = filter { $0.task.name == check.servingTask && $0.kind != .poststop }
+    let main = filter { $0.kind == .main }
+    return main.contains { $0.phase == .running }
+      && (named.isEmpty ? main : named).allSatisfy { $0.phase == .running || $0.isDead }
   }
 }

@@ -6,7 +6,7 @@ import Workload
 ///
 /// A single failure is ignored. The check counts as failing after two failures among its last four results, and as
 /// passing after two successes in a row. If it soon fails again, it must pass for longer each time, so that flapping
-/// causes few Raft writes.
+/// causes few Raft writes. A group's `ReleaseRules.retries` replaces all that by Docker's rule.
 struct CheckHistory: Record, Sendable {
   /// The failure that is reported to the servers; nil while the check counts as passing.
   private(set) var failure: FailingCheck?
@@ -14,6 +14,9 @@ struct CheckHistory: Record, Sendable {
   private(set) var hasEverPassed = false
   /// One bit for each of the last four results, set for a failure. The newest is the lowest.
   private var recentFailureBits: UInt8 = 0
+  private var failuresInARow = 0
+  /// So many failures in a row make the check fail, and one success ends that.
+  var retries: Int?
   private var passingSince: Instant?
   private var changedAt: Instant?
   /// How long the check must pass before its failure ends.
@@ -58,12 +61,14 @@ struct CheckHistory: Record, Sendable {
     // The reported reason is about the former run, so the next one replaces it at once.
     if failure != nil { changedAt = nil }
     recentFailureBits = 0
+    failuresInARow = 0
     passingSince = nil
   }
 
   mutating func recordSuccess(at now: Instant) {
     let since = passingSince ?? now
-    let isConfirmed = passingSince != nil && now >= since + holdTime
+    let isConfirmed = retries != nil || (passingSince != nil && now >= since + holdTime)
+    failuresInARow = 0
     passingSince = since
     hasEverPassed = true
     graceEndsAt = nil
@@ -79,6 +84,7 @@ struct CheckHistory: Record, Sendable {
   mutating func recordFailure(as kind: FailingCheck.Kind, at now: Moment, describe: () -> FailingCheck) {
     passingSince = nil
     recentFailureBits = (recentFailureBits << 1 | 1) & 0b1111
+    failuresInARow += 1
     let timeSinceChange = changedAt.map { now.instant - $0 }
     var since = now.wall
     if let failure {
@@ -86,6 +92,8 @@ struct CheckHistory: Record, Sendable {
       let keepsKind = kind == failure.kind || kind == .starting
       guard !keepsKind || timeSinceChange.map({ $0 >= Self.reasonUpdateInterval }) ?? true else { return }
       if keepsKind || !hasEverPassed { since = failure.since }
+    } else if let retries, kind != .starting {
+      guard failuresInARow >= retries else { return }
     } else {
       guard recentFailureBits.nonzeroBitCount >= 2 else { return }
       let isFlapping = timeSinceChange.map { $0 < Self.flapWindow } ?? false
@@ -124,20 +132,26 @@ extension AllocationMachine {
     if let syncProblem = services.consul.syncProblem { return Allocation.serviceProblemPrefix + syncProblem }
     let gap = missingTemplateDataText
     guard let worst = failingChecks.first, worst.kind == .unhealthy else {
-      return gap.map { Allocation.templateProblemPrefix + $0 } ?? "Tasks are running"
+      return gap.map { Allocation.templateProblemPrefix + $0 }
+        ?? (isReady ? Allocation.readyDescription : "Tasks are running")
     }
     return Allocation.checkProblemPrefix + "\(worst.check.quoted) of the service \(worst.service.quoted): "
       + worst.problem + (gap.map { "; " + $0 } ?? "")
   }
 
+  /// Whether the allocation serves, and only the window for a crash keeps it from being healthy.
+  var isReady: Bool { health?.isInCrashWindow == true && group.releaseRules != nil }
+
   /// Adds the latest result of `run` to the check's history.
   mutating func recordResult(of run: CheckRun, at now: Moment) {
     guard !run.usesConsulResult else { return }
     var history = services.histories[run.check.id] ?? CheckHistory()
+    history.retries = group.releaseRules?.retries
     let before = history.failure
     if let problem = run.problem {
       let isAwaited = !history.hasEverPassed && (health != nil || tasks.contains { $0.isBeforeFirstStart })
-      let isRestarting = services.isAwaitedOnRequest(run.check.id) && tasks.contains { isBetweenRuns($0.task.name) }
+      let isRestarting =
+        services.isAwaitedOnRequest(run.check.id) && tasks.contains { tasks.isBetweenRuns($0.task.name) }
       let isStarting = isAwaited || isRestarting || history.isInGrace(at: now.instant)
       let kind: FailingCheck.Kind = !run.check.countsForHealth ? .unready : isStarting ? .starting : .unhealthy
       history.recordFailure(as: kind, at: now) { describe(run.check, problem: problem) }

@@ -8,7 +8,9 @@ struct HealthWatch: Hashable, Sendable {
     case unhealthy(String)
   }
 
-  private let minHealthyTime: Interval
+  private var minHealthyTime: Interval
+  /// The version has run before, so an instance that listens has shown enough.
+  private var isRollback = false
   private let limit: Interval
   private let failsAt: Instant
   private let usesChecks: Bool
@@ -29,8 +31,8 @@ struct HealthWatch: Hashable, Sendable {
   /// mode exclude it in Consul. For an allocation that is updated in place, the exclusion loses no traffic.
   var mustGetTraffic = false
 
-  /// Nil when the operator sets health manually.
-  init?(_ allocation: Allocation, _ group: JobGroup, at now: Instant) {
+  /// Nil when the operator sets health manually. `wasHealthy`: the allocation is only updated in place.
+  init?(_ allocation: Allocation, _ group: JobGroup, wasHealthy: Bool = false, at now: Instant) {
     let migrate = group.migrate ?? .defaults
     var rule = (check: migrate.healthCheck, minHealthyTime: migrate.minHealthyTime, limit: migrate.healthyDeadline)
     if allocation.deploymentID != nil, let update = group.update {
@@ -41,6 +43,12 @@ struct HealthWatch: Hashable, Sendable {
     mayEnd = allocation.mayEnd
     isStep = allocation.isStep
     minHealthyTime = rule.minHealthyTime
+    if group.releaseRules != nil {
+      isRollback = allocation.job?.isRollback == true
+      // A program that refuses its files ends at once, and must not count as healthy meanwhile.
+      if isRollback { minHealthyTime = min(minHealthyTime, .seconds(1)) }
+      if wasHealthy { minHealthyTime = .zero }
+    }
     limit = rule.limit > .zero ? rule.limit : .minutes(5)
     failsAt = now + limit
   }
@@ -60,6 +68,9 @@ struct HealthWatch: Hashable, Sendable {
   var deadline: Instant? {
     awaitsEnd ? nil : earliest(failsAt, awaitsPort ? nil : healthyAt)
   }
+
+  /// Whether all is well so far, and only time has to pass.
+  var isInCrashWindow: Bool { healthySince != nil && !awaitsPort && !awaitsEnd && !isStep && longestFailedRun == .zero }
 
   private var healthyAt: Instant? {
     guard let healthySince, let upSince else { return nil }
@@ -87,6 +98,7 @@ struct HealthWatch: Hashable, Sendable {
     upSince = isUp ? upSince ?? now : nil
     if let failure = services.failure { return .unhealthy(failure.text) }
     if let refusal = services.refusal, refusal.isFinal { return .unhealthy(refusal.text) }
+    if isRollback, services.readiness.isListening { minHealthyTime = .zero }
     let exclusion = mustGetTraffic ? services.exclusion?.text : nil
     // In every `health_check` mode, a version that Consul does not list must not replace a listed version.
     let problem = usesChecks ? services.problem ?? services.recoveryProblem ?? exclusion : services.registrationProblem

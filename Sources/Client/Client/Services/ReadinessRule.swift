@@ -5,40 +5,48 @@ import Workload
 struct ReadinessRule {
   /// Whether the group asks that all its new instances are judged, as converted Compose files do.
   let isRequested: Bool
+  /// The group's own check says whether it is healthy, so only the ports to which visitors come are required.
+  let hasCheck: Bool
+  /// The container's ports that are published on the host's public address.
+  private let published: Set<UInt16>
   /// The services that name a port of the allocation.
   private let services: [ResolvedService]
   /// A proxy of Consul Connect reaches its task on loopback.
   private let hasProxy: Bool
 
-  private static let metaKey = "nomadd_ready"
   /// From here on, Linux gives ports to sockets that ask for none, so they differ with each start.
   private static let ephemeralMin: UInt16 = 32768
 
-  /// Nil if the group has a check of its own, has turned checks off, or has nothing to look at.
+  /// Nil if the group has turned checks off, or has nothing to look at.
   init?(for machine: AllocationMachine) {
     let defined = machine.services.defined
-    guard !defined.contains(where: { $0.checks.contains(where: \.countsForHealth) }), let update = machine.group.update,
-      !["manual", "task_states"].contains(update.healthCheck), !machine.job.type.runsToCompletion,
-      !machine.allocation.isStep
+    guard let update = machine.group.update, !["manual", "task_states"].contains(update.healthCheck),
+      !machine.job.type.runsToCompletion, !machine.allocation.isStep
     else { return nil }
-    isRequested = machine.group.meta[Self.metaKey] == "true"
-    guard isRequested || update.canary > 0 else { return nil }
+    isRequested = machine.group.releaseRules != nil
+    hasCheck = defined.contains { $0.checks.contains(where: \.countsForHealth) }
+    guard isRequested || (update.canary > 0 && !hasCheck) else { return nil }
     // Peers may listen only once they have found each other.
     let peers = machine.serviceNamesInTemplates
     guard !defined.contains(where: { peers.contains($0.name) || $0.tags.contains(ResolvedService.earlyTag) })
     else { return nil }
     services = defined.filter { !$0.socketPorts.isEmpty }
     hasProxy = machine.group.services.contains { $0.has(\.connect) }
+    let ports = isRequested ? machine.group.networks.flatMap { $0.reservedPorts + $0.dynamicPorts } : []
+    let isPublic = ports.filter { $0.hostNetwork == PrivateNetwork.publicHostNetwork && $0.to > 0 }
+    published = Set(isPublic.map { UInt16(clamping: $0.to) })
+    if hasCheck, published.isEmpty, !services.contains(where: \.isRouted) { return nil }
     if services.isEmpty, machine.tasks.allSatisfy({ DriverCapabilities(of: $0.task.driver).runsOnHost }) { return nil }
   }
 
-  /// The ports of the services, to which visitors will come. No other port is disturbed by a connection.
-  var servedPorts: Set<UInt16> { Set(services.flatMap(\.socketPorts)) }
+  /// The ports to which visitors will come. No other port is disturbed by a connection.
+  var servedPorts: Set<UInt16> { published.union(services.flatMap(\.socketPorts)) }
 
   func record(of finding: ReadinessFinding) -> ReadinessRecord {
     let reachable = (finding.ports ?? []).subtracting(finding.isOnHost || hasProxy ? [] : finding.loopbackPorts)
     let own = reachable.filter { port in
-      (!finding.isOnHost && port < Self.ephemeralMin) || services.contains { $0.socketPorts.contains(port) }
+      (!finding.isOnHost && port < Self.ephemeralMin) || published.contains(port)
+        || services.contains { $0.socketPorts.contains(port) }
     }
     return ReadinessRecord(ports: own, passesImageCheck: finding.imageCheck.map { $0.problem == nil })
   }
@@ -69,6 +77,11 @@ struct ReadinessRule {
     if let service = services.first(where: { $0.isRouted && open.isDisjoint(with: $0.socketPorts) }) {
       return absence(of: service.socketPorts, where: "it is routed")
     }
+    // Files often publish further ports that are open only at times, as for a debugger.
+    if !services.contains(where: \.isRouted), !published.isEmpty, open.isDisjoint(with: published) {
+      return absence(of: published, where: "it is published")
+    }
+    if hasCheck { return nil }
     // A job may move its server to any port that it names.
     let mapped = machine.group.networks.flatMap { $0.reservedPorts + $0.dynamicPorts }.map { UInt16(clamping: $0.to) }
     let named = servedPorts

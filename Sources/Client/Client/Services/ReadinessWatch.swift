@@ -2,7 +2,8 @@ import Base
 import Workload
 
 /// Stands in for a check in groups that have none: a canary, or a new instance of a group that asks for it, must pass
-/// its image's `HEALTHCHECK`, or at least listen. The other instances of such groups are looked at too, but only to
+/// its image's `HEALTHCHECK`, or at least listen. Under `ReleaseRules` a group with a check must accept visitors too.
+/// The other instances of such groups are looked at too, but only to
 /// leave a `ReadinessRecord`, by which a server that hangs is told from a worker that never listens.
 struct ReadinessWatch: Sendable {
   /// Why the allocation is not healthy yet.
@@ -36,6 +37,9 @@ struct ReadinessWatch: Sendable {
   private static let patience = Interval.seconds(10)
   /// Docker's default, for an image that states no timeout.
   private static let imageCheck = CheckRequest(kind: .script, host: "", port: 0, timeout: .seconds(30))
+
+  /// Whether a task has been seen with an open port in its present run.
+  var isListening: Bool { probes.values.contains { $0.record?.ports.isEmpty == false } }
 
   /// Takes the answer to `probeReadiness`.
   mutating func take(_ finding: ReadinessFinding, of task: String, at now: Instant) {
@@ -73,7 +77,7 @@ struct ReadinessWatch: Sendable {
       watch.judge(&machine, rule, at: now)
       watch.withholdsServices = watch.problem != nil && (isCanary || (machine.joinsOthers && machine.group.count > 1))
     }
-    watch.ask(about: machine, trying: watch.problem == nil ? [] : rule.servedPorts, at: now.instant, into: &out)
+    watch.ask(about: machine, rule, at: now.instant, into: &out)
   }
 
   /// Keeps a probe for each running task, and writes down what it has found.
@@ -95,16 +99,21 @@ struct ReadinessWatch: Sendable {
   }
 
   private mutating func judge(_ machine: inout AllocationMachine, _ rule: ReadinessRule, at now: Moment) {
-    if machine.job.version == 0 { former = [:] }
+    if machine.job.version == 0 || rule.hasCheck { former = [:] }
     wantsSiblings = former == nil && machine.health != nil
     let main = machine.tasks.filter { $0.kind == .main && !$0.isDead }
     guard !main.isEmpty else { return }
     let isLate = probes.values.contains { now.instant >= $0.since + Self.patience }
-    guard main.allSatisfy({ probes[$0.task.name]?.finding != nil }), former != nil || !wantsSiblings else {
+    var findings = probes.compactMapValues(\.finding)
+    // A run may be too short to be looked at.
+    for run in main where run.hasRepeated && findings[run.task.name] == nil {
+      findings[run.task.name] = ReadinessFinding(ports: [])
+    }
+    guard main.allSatisfy({ findings[$0.task.name] != nil }), former != nil || !wantsSiblings else {
       problem = "its ports and its image's HEALTHCHECK have not been examined yet"
       return
     }
-    problem = rule.problem(probes.compactMapValues(\.finding), after: former ?? [:], in: machine)
+    problem = rule.problem(findings, after: former ?? [:], in: machine)
     guard let problem, isLate, !hasExplained, let index = machine.tasks.firstIndex(where: { $0.kind == .main })
     else { return }
     hasExplained = true
@@ -113,8 +122,10 @@ struct ReadinessWatch: Sendable {
   }
 
   private mutating func ask(
-    about machine: AllocationMachine, trying ports: Set<UInt16>, at now: Instant, into out: inout [TaskDirective]
+    about machine: AllocationMachine, _ rule: ReadinessRule, at now: Instant, into out: inout [TaskDirective]
   ) {
+    let ports = problem == nil ? [] : rule.servedPorts
+    let imageCheck = rule.hasCheck ? nil : Self.imageCheck
     let isUndecided = machine.health != nil && !wasHealthy
     for (name, probe) in probes.sorted(by: { $0.key < $1.key }) where probe.askedAt == nil {
       if let last = probe.answeredAt {
@@ -122,7 +133,7 @@ struct ReadinessWatch: Sendable {
         let hasShownAll = probe.record.map { !$0.ports.isEmpty && $0.passesImageCheck != false } ?? false
         guard isUndecided || problem != nil || (!hasShownAll && age < Self.recordingTime) else { continue }
         let isAwaited = isUndecided && problem != nil
-        let due = last + min(max(age / 4, .milliseconds(isAwaited ? 250 : 2000)), .seconds(isAwaited ? 2 : 30))
+        let due = last + min(max(age / 4, .milliseconds(isAwaited ? 100 : 2000)), .seconds(isAwaited ? 2 : 30))
         guard now >= due else {
           deadline = earliest(deadline, due)
           continue
@@ -130,7 +141,7 @@ struct ReadinessWatch: Sendable {
       }
       probes[name]?.askedAt = now
       let id = TaskID(allocation: machine.id, task: name)
-      out.append(.probeReadiness(id, inGroupNetwork: machine.network.group != nil, trying: ports, Self.imageCheck))
+      out.append(.probeReadiness(id, inGroupNetwork: machine.network.group != nil, trying: ports, imageCheck))
     }
   }
 }

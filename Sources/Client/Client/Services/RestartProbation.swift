@@ -71,12 +71,6 @@ extension AllocationMachine {
     return slowest + (group.shutdownDelay ?? .zero)
   }
 
-  /// Whether the task is stopping for a restart, or waits to start again.
-  func isBetweenRuns(_ name: String) -> Bool {
-    guard let run = tasks.first(where: { $0.task.name == name }), !run.isDead else { return false }
-    return run.isRestartWanted || (run.state.state == .pending && run.state.restarts > 0)
-  }
-
   /// Requires the group's passing checks to pass again after this task restarts. Call it when the restart begins.
   mutating func repeatGroupChecks(after task: String, at now: Instant) {
     let ofGroup = Set(services.offered.filter(\.owner.task.isEmpty).map(\.id))
@@ -95,5 +89,13 @@ extension AllocationMachine {
     let failure = describe(check, problem: hasEnded ? "the allocation has ended" : problem ?? "its task does not run")
     return AuditEntry.failedCheckPrefix + "\(failure.check.quoted) of the service \(failure.service.quoted) "
       + "does not pass again after the restart: \(failure.problem)"
+  }
+}
+
+extension [TaskRun] {
+  /// Whether the task is stopping for a restart, or waits to start again.
+  func isBetweenRuns(_ name: String) -> Bool {
+    guard let run = first(where: { $0.task.name == name }), !run.isDead else { return false }
+    return run.isRestartWanted || (run.state.state == .pending && run.state.restarts > 0)
   }
 }

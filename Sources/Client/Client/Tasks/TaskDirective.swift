@@ -37,9 +37,9 @@ public enum TaskDirective: Hashable, Sendable {
   case check(TaskID, number: Int, CheckRequest)
   /// Looks for the open ports in a running task's network namespace: `.openPorts`.
   case findPorts(TaskID, inGroupNetwork: Bool)
-  /// Looks for a running task's ports, and runs its image's `HEALTHCHECK` as the command of the request: `.probed`.
+  /// Looks for a running task's ports, and runs its image's `HEALTHCHECK` as the command of a request: `.probed`.
   /// Those of `trying` count only if they accept a connection.
-  case probeReadiness(TaskID, inGroupNetwork: Bool, trying: Set<UInt16>, CheckRequest)
+  case probeReadiness(TaskID, inGroupNetwork: Bool, trying: Set<UInt16>, CheckRequest?)
   /// Replaces a file of a running task. Only a failure is reported: `.notWritten`.
   case write(TaskID, TaskSpecification.File)
   indirect case hook(TaskID, TaskHook)

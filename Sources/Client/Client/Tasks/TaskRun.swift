@@ -46,6 +46,8 @@ struct TaskRun: Hashable, Sendable {
   var isDownloading = false
   /// The container was paused in its last run. Not stored: a restarted agent detects this again.
   var isPaused = false
+  /// A run has ended well, and was followed by another.
+  var hasRepeated = false
   var counts = TaskCounts()
   /// A restart was requested, for example by a user or a template. It bypasses the restart policy unless `isUnhealthy`.
   var isRestartWanted = false
@@ -130,6 +132,19 @@ struct TaskRun: Hashable, Sendable {
     unlogged.append(event)
   }
 
+  /// Writes the events that the agent's log lacks.
+  mutating func logEvents(of allocation: Allocation, to log: inout LogSink) {
+    guard !unlogged.isEmpty else { return }
+    for event in exchange(&unlogged, with: []) {
+      log.log(
+        .info, "client.alloc_runner.task_runner", "Task event",
+        [
+          "job": allocation.jobKey.id, "alloc_id": "\(allocation.id)", "task": task.name, "type": event.type,
+          "msg": event.message, "failed": "\(event.details["fails_task"] == "true")",
+        ])
+    }
+  }
+
   mutating func addEvent(_ failure: TaskFailure, at now: Moment) {
     let (type, detail) =
       switch failure.step {
@@ -188,6 +203,17 @@ struct TaskRun: Hashable, Sendable {
     addEvent(TaskEventType.killing, reason, ["fails_task": "true", "kill_reason": reason], at: now)
     state.hasFailed = true
     if !isActiveInDriver { end(at: now) }
+  }
+
+  /// Starts the task again after a run that has ended well, with at least `pace` from start to start. To the servers
+  /// it has been running throughout.
+  mutating func repeatRun(pace: Interval, at now: Moment) {
+    let delay = max(min(pace, pace - (now.wall - state.startedAt.wall)), RestartTracker.delayMin)
+    phase = .delayed(until: now.instant + delay)
+    hasRepeated = true
+    state.restarts &+= 1
+    state.lastRestart = GoTime(now.wall)
+    addEvent(TaskEventType.repeating, "Task has ended with exit code 0, and starts again", at: now)
   }
 
   mutating func restart(after delay: Interval, reason: String, at now: Moment) {

@@ -101,9 +101,7 @@ extension ComposeKey {
     rows("depends_on.*.restart", .leftOut("A service is replaced only if it has changed itself."), ["false": .moot]),
     rows("healthcheck healthcheck.disable healthcheck.interval healthcheck.timeout healthcheck.start_period"),
     rows("healthcheck.start_interval", .moot),
-    rows(
-      "healthcheck.retries",
-      .differs("retries only gives a new instance time. Later, two failures in four checks withdraw it.")),
+    rows("healthcheck.retries", remark: "So many failures in a row withdraw an instance. It is not restarted."),
     rows("ports", remark: "A note names each port that stays private, or that the ingress takes."),
     rows("ports.target ports.published ports.host_ip"),
     rows("ports.protocol ports.(option)", .refused("Only TCP and UDP are published."), ["tcp udp": .honoured]),

@@ -24,10 +24,14 @@ extension ComposeConverter {
           + "instances can share its files, as with uploads but not with a database, add "
           + "deploy: {update_config: {order: start-first}}.", at: service.value)
     }
+    if let text = service.replicaNote(names: names(of: service), among: services) {
+      note(text, at: service["deploy"]?["replicas"] ?? service.value)
+    }
 
     group.set("count", service.count == 1 ? nil : service.count)
-    group.set("shutdown_delay", own.isEmpty && !service.hasCanary ? "1s" : "5s")
-    group.set("meta", map: release.meta + aliases.map { ("alias\($0.offset)", $0.element) })
+    // The only instance has no other to hand its visitors to.
+    group.set("shutdown_delay", service.hasCanary || (!own.isEmpty && service.count > 1) ? "5s" : "1s")
+    group.set("meta", map: try release.meta() + aliases.map { ("alias\($0.offset)", $0.element) })
     try release.write(to: &group)
     group.block("network") { network in
       for port in ports {

@@ -112,7 +112,13 @@ extension ComposeConverter {
     let words = service.check.isEmpty ? [] : own.flatMap { $0.split { !$0.isOfName && $0 != "-" } }
     let called = names(of: service).first { words.contains($0[...]) }
     let mode = service["network_mode"]
-    config.set("hostname", try service["hostname"]?.string() ?? (mode?.text == "host" ? nil : called))
+    if let name = try service["hostname"]?.string() ?? (service.isOnHost ? nil : called) {
+      config.set("hostname", name)
+    } else if let name = service.lastingHostName {
+      config.comment(
+        "Programs such as RabbitMQ keep their data under the host name, and each start is a new container.")
+      config.set("hostname", expression: name)
+    }
     if let mode, mode.text?.isOne(of: "host none") == true { config.set("network_mode", mode.text) }
     if let hosts = service["extra_hosts"] {
       let entries = hosts.useMembers().flatMap { name, value in value.texts.map { "\(name):\($0)" } } + hosts.texts

@@ -11,6 +11,9 @@ struct ComposeRelease {
   /// The time for a new instance to become healthy, unless its check asks for more. It includes fetching the image.
   private static let deadlineSecondsMin = 300
 
+  /// For so long a new instance without a check must stay up.
+  private static let crashWindowSeconds = 5
+
   /// Decides which services get a canary. Their mounts, ports and routes must have been read.
   ///
   /// Only what answers requests gains from one; a second worker or scheduler would do its work twice.
@@ -42,10 +45,22 @@ struct ComposeRelease {
   }
 
   /// The group's meta for its order among the others, and for what a new instance has to prove.
-  var meta: [(name: String, text: String)] {
+  func meta() throws -> [(name: String, text: String)] {
     let after = service.awaited.map { "\($0):\($1.rawValue)" }.sorted().joined(separator: ",")
-    let all = [("nomadd_after", after), ("nomadd_ends", mayEnd ? "true" : ""), ("nomadd_ready", "true")]
+    let retries = hasCheck ? "\(max(1, try service["healthcheck"]?["retries"]?.integer() ?? 3))" : ""
+    let all = [
+      ("nomadd_after", after), ("nomadd_ends", mayEnd ? "true" : ""), ("nomadd_ready", "true"),
+      ("nomadd_repeats", isWorker && !mayEnd ? "true" : ""), ("nomadd_retries", retries),
+    ]
     return all.filter { !$0.1.isEmpty }
+  }
+
+  private var hasCheck: Bool { !service.check.isEmpty && !service.isStep }
+
+  /// Whether nothing says that it is a server.
+  private var isWorker: Bool {
+    service.endpoints.isEmpty && service.backendPort == nil && service.bindings.isEmpty && service.check.isEmpty
+      && !service.runsDatabase
   }
 
   /// Whether exit code 0 is the service's end. For a server it is a failure, which must not pass for a good release.
@@ -53,8 +68,7 @@ struct ComposeRelease {
     if service.isStep { return true }
     guard service.endpoints.isEmpty, service.backendPort == nil else { return false }
     if service.neverRestarts { return true }
-    let serves = !service.bindings.isEmpty || !service.check.isEmpty || service.runsDatabase
-    return !serves && service.restart?.mode.isOne(of: "always unless-stopped any") != true
+    return isWorker && service.restart?.mode.isOne(of: "always unless-stopped any") != true
   }
 
   func write(to group: inout JobText) throws {
@@ -81,6 +95,7 @@ struct ComposeRelease {
     try group.block("update") {
       $0.set("auto_revert", if: true)
       $0.set("progress_deadline", "0s")
+      $0.set("min_healthy_time", "\(hasCheck ? 0 : Self.crashWindowSeconds)s")
       $0.set("healthy_deadline", try deadlineSeconds().map { "\($0)s" })
       $0.set("canary", service.hasCanary ? 1 : nil)
       $0.set("auto_promote", if: service.hasCanary)

@@ -98,6 +98,22 @@ final class ComposeService {
 
   var isOnHost: Bool { value["network_mode"]?.text == "host" }
 
+  /// A host name that every run of an instance has, as an expression; nil for a service that keeps no data.
+  var lastingHostName: String? {
+    guard !isOnHost, mounts.contains(where: { !$0.isReadOnly }) else { return nil }
+    return "\"\(name.slug.prefix(56))\(count > 1 ? "-${NOMAD_ALLOC_INDEX}" : "")\""
+  }
+
+  /// Says that its name does not list its replicas as in Docker, if the settings or files of a service mention it.
+  func replicaNote(names: [String], among services: [ComposeService]) -> String? {
+    guard count > 1 else { return nil }
+    let texts = services.flatMap { $0.map("environment").map(\.text) + ($0["command"]?.texts ?? []) + $0.mountedTexts }
+    let words = texts.lazy.flatMap { $0.split { !$0.isOfName && $0 != "-" } }
+    guard words.contains(where: { names.contains(String($0)) }) else { return nil }
+    return "\(names[0]) is one address, which spreads connections over the \(count) replicas. A program that needs the "
+      + "address of each, as for metrics or a cluster's members, looks up \(names[0]).service.NAMESPACE.nomad."
+  }
+
   /// `restart`, or its counterpart under `deploy`; nil if the file has neither.
   var restart: (mode: String, limit: Int?)? {
     let policy = value["deploy"]?["restart_policy"]

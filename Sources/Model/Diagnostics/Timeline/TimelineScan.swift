@@ -261,7 +261,7 @@ extension JobDiff {
   }
 
   private static func isBookkeeping(_ name: String) -> Bool {
-    ["Stop", "NomadTokenID", "SubmittedBy", "Meta[nomadd_restart]"].contains(name)
+    ["Stop", "NomadTokenID", "SubmittedBy", "Origin", "Meta[nomadd_restart]"].contains(name)
   }
 }
 

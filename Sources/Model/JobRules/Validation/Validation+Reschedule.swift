@@ -22,7 +22,7 @@ extension Validation {
         "Invalid delay function \(delays.function.quoted), must be one of [\"constant\" \"exponential\" \"fibonacci\"]")
       return list
     }
-    list.add("Delay cannot be less than 5s (got \(text(delays.first)))", if: delays.first < .seconds(5))
+    list.add("Delay cannot be less than 1s (got \(text(delays.first)))", if: delays.first < .seconds(1))
     list.add(
       "Max Delay cannot be less than Delay \(text(delays.first)) (got \(text(delays.ceiling)))",
       if: delays.function != "constant" && delays.ceiling < delays.first)

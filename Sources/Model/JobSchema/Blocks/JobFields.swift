@@ -89,6 +89,8 @@ public final class JobFields: BlockFields {
   public let tokenID = text("NomadTokenID").stage(.managed).inPlace.hiddenInDiffs
   /// nomadd only: the name of the submitting token at the time.
   public let submittedBy = text("SubmittedBy").orNull.nomaddOnly.stage(.managed).inPlace.hiddenInDiffs
+  /// nomadd only: `scaling`, `revert` or `auto-revert` if that has made this version.
+  public let originName = text("Origin").orNull.nomaddOnly.stage(.managed).inPlace.hiddenInDiffs
   /// Counts the changes, from 0.
   public let version = counter("Version").stage(.managed).inPlace.hiddenInDiffs
   /// In nanoseconds since 1970.

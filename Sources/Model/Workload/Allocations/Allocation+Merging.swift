@@ -86,8 +86,10 @@ extension Deployment {
         // An allocation already runs while its main tasks wait for a prestart task.
         let states = new.taskStates()
         let isPending = new.group?.tasks.contains { $0.lifecycle == nil && states[$0.name]?.state == .pending } ?? false
-        releaseDependants(
-          of: new.groupName, isRunning: new.clientStatus == .running && !isPending, at: new.modifyTime, index: index)
+        let isReady = new.isReady && group.desiredTotal == 1 && group.desiredCanaries == 0
+        let reached: GroupOrder.Condition? =
+          isReady ? .healthy : new.clientStatus == .running && !isPending ? .started : nil
+        releaseDependants(of: new.groupName, reached: reached, at: new.modifyTime, index: index)
       }
     }
     let wasInDeployment = old?.deploymentID == id
@@ -122,7 +124,7 @@ extension Deployment {
       group.isPromoted = true
       if group.progressDeadline > .zero { group.requireProgressBy = GoTime(time + group.progressDeadline) }
       groups[name] = group
-      releaseDependants(of: name, isRunning: false, at: time, index: index)
+      releaseDependants(of: name, reached: nil, at: time, index: index)
     }
     if status == .running { statusDescription = runningDescription }
     modifyTime = time

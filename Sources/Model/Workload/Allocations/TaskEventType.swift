@@ -29,6 +29,8 @@ public enum TaskEventType {
   public static let restartSignaled = "Restart Signaled"
   /// The task will start again after a delay.
   public static let restarting = "Restarting"
+  /// A task that repeats has ended a run with exit code 0, and will start again. nomadd only.
+  public static let repeating = "Repeating"
   /// The restart policy has given up.
   public static let notRestarting = "Not Restarting"
   /// The task is stopped because its group's leader has ended.

@@ -22,12 +22,13 @@ extension Deployment {
   /// may be waiting for this very promotion.
   public var promotableGroups: [String]? { hasHeldGroups ? groups.filter { !$0.value.isHeld }.map(\.name) : nil }
 
-  /// Strikes out the dependencies on a group that it now meets. `isRunning`: one of its allocations in this deployment
-  /// runs. A dependency is met for good, so a later fault does not interrupt a rollout halfway.
-  mutating func releaseDependants(of name: String, isRunning: Bool, at time: WallTime, index: UInt64) {
-    guard let awaited = groups[name], isRunning || awaited.isRolledOut, !awaited.isHeld, !status.isFinal, hasHeldGroups
+  /// Strikes out the dependencies on a group that it now meets. `reached` is what one of its allocations shows before
+  /// the counts do. A dependency is met for good, so a later fault does not interrupt a rollout halfway.
+  mutating func releaseDependants(of name: String, reached: GroupOrder.Condition?, at time: WallTime, index: UInt64) {
+    guard let awaited = groups[name], !awaited.isHeld, !status.isFinal, hasHeldGroups,
+      let reached = awaited.isRolledOut ? .completed : reached
     else { return }
-    let conditions = awaited.isRolledOut ? GroupOrder.Condition.allCases : [.started]
+    let conditions = GroupOrder.Condition.allCases.prefix { $0 != reached } + [reached]
     let met = conditions.map { GroupOrder.Dependency(group: name, condition: $0).text }
     for other in groups.names {
       guard var group = groups[other], group.waitsFor.contains(where: met.contains) else { continue }
@@ -36,7 +37,7 @@ extension Deployment {
       if !group.requireProgressBy.isZero { group.requireProgressBy = GoTime(time + group.progressDeadline) }
       groups[other] = group
       modifyIndex = index
-      releaseDependants(of: other, isRunning: false, at: time, index: index)
+      releaseDependants(of: other, reached: nil, at: time, index: index)
     }
   }
 }

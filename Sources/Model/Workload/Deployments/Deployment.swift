@@ -85,6 +85,9 @@ public struct Deployment: Record, Hashable, Sendable {
   /// The description of the `running` status while nodes fetch images, before any allocation changes.
   public static let preparingDescription = "Deployment is fetching images"
 
+  /// In the description of a failure, this follows the names of the groups that a revert leaves as they are.
+  public static let keptImageText = "may have converted its data, and keeps its new image"
+
   /// The description of the `running` status.
   public var runningDescription: String {
     let waiting = groups.values.filter { $0.desiredCanaries > 0 && !$0.isPromoted }

@@ -84,6 +84,18 @@ public struct GroupOrder: Sendable {
   /// Whether exit code 0 is the end of the group. That is so for every step.
   public func ends(_ group: String) -> Bool { ending.contains(group) || isStep(group) }
 
+  /// The groups that wait for this one, directly or through others.
+  public func allDependants(of group: String) -> Set<String> {
+    var found: Set<String> = []
+    var open = [group]
+    while let next = open.popLast() {
+      for (name, awaited) in after where awaited.contains(where: { $0.group == next }) && found.insert(name).inserted {
+        open.append(name)
+      }
+    }
+    return found.subtracting([group])
+  }
+
   /// The groups whose change makes this one run again after its end: itself and, for a step, those that it stands
   /// between.
   public func triggers(of group: String) -> [String] {
@@ -187,7 +199,15 @@ extension Allocation {
     let order = version.specification.order
     guard let job, job.createIndex == version.createIndex, order.ends(groupName) else { return false }
     if job.version == version.version { return true }
+    let isSubmitted = version.origin == nil && !version.isRestart
     return order.triggers(of: groupName).allSatisfy { name in
+      // A revert may leave a database on its new image, on which the former migration must not run again.
+      if !isSubmitted, order.dependencies(of: groupName).contains(where: { $0.group == name }),
+        let older = job.specification.group(name), let newer = version.specification.group(name),
+        newer.takesDataForward(from: older)
+      {
+        return true
+      }
       guard let new = part(name, of: version), let old = part(name, of: job) else { return false }
       return !new.replaces(old)
     }

@@ -37,9 +37,4 @@ extension Job {
     }
     return copy ?? self
   }
-
-  /// The copy of this version that a failed deployment reverts to. Any author is replaced by `auto_revert`.
-  public var automaticallyReverted: Job {
-    specification.definition.author.isEmpty ? untagged : untagged.written(by: JobAuthor(name: "auto_revert"))
-  }
 }

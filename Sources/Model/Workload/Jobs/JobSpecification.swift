@@ -145,6 +145,7 @@ public final class JobSpecification: Sendable {
     if isIdentical(to: other) { return true }
     var own = definition
     own.author = other.definition.author
+    own.origin = other.definition.origin
     return own.isEquivalent(to: other.definition)
   }
 }

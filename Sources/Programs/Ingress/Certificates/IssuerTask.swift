@@ -7,7 +7,10 @@ import Workload
 
 /// `nomad ingress issuer`: the I/O layer of `IssuerMachine`.
 package struct IssuerTask {
-  private static let pauseMilliseconds = 2000
+  /// The pause after a failure, and the least between two rounds.
+  private static let retryMilliseconds = 2000, pauseMilliseconds = 50
+  /// For so many rounds after a change of the catalog, proxies that lack it are asked again at once.
+  private static let eagerRoundsMax = 30
 
   private let client: IngressClient
   private let spool: OrderSpool
@@ -20,6 +23,7 @@ package struct IssuerTask {
   /// Nil until the stored report has been read.
   private var traffic: TrafficMachine?
   private var countedAt: Int64 = 0
+  private var eagerRoundsLeft = 0
   /// The settings and the claims of the last round that has asked the proxies.
   private var lastRound: (settings: IngressSettings, claims: [NameClaim])?
   /// The records as last read, by folder and path. One is read again when the list shows another index.
@@ -46,7 +50,9 @@ package struct IssuerTask {
       if lastRound != nil, abs(call.unixSeconds - countedAt) >= TrafficMachine.intervalSeconds {
         trafficLog.attempt("Some requests are not counted") { try countRequests() }
       }
-      if !hasActed { call.pause(milliseconds: Self.pauseMilliseconds) }
+      if hasActed { continue }
+      call.pause(milliseconds: log.last == nil ? Self.pauseMilliseconds : Self.retryMilliseconds)
+      if log.last == nil, eagerRoundsLeft == 0 { client.awaitCatalog(after: catalog.index, call) }
     }
   }
 
@@ -63,7 +69,11 @@ package struct IssuerTask {
       try perform(directive, of: machine, at: now)
       return true
     }
-    let report = NameStatus.report(of: try statuses(of: machine, at: now)).text
+    let statuses = try statuses(of: machine, at: now)
+    if heartbeat.catalogIndex != catalog.index { eagerRoundsLeft = Self.eagerRoundsMax }
+    let isLoading = statuses.contains { !$0.isRouted && !$0.claim.routers.isEmpty }
+    eagerRoundsLeft = isLoading ? max(0, eagerRoundsLeft - 1) : 0
+    let report = NameStatus.report(of: statuses).text
     try client.update(
       IngressClient.Path.status, to: ["report": report, "issuer": allocationID, "settings_index": stored.index])
     if heartbeat.catalogIndex != catalog.index || abs(now - heartbeat.time) >= IssuerHeartbeat.intervalSeconds {

@@ -24,12 +24,11 @@ extension IssuerHeartbeat {
 
   /// Waits until the report describes the catalog at `index`. Returns false if the issuer does not get that far.
   static func wait(for index: UInt64, _ client: IngressClient, _ call: any IngressCall) throws -> Bool {
-    for _ in 0..<20 {
-      let heartbeat = try IssuerHeartbeat(client)
-      guard heartbeat.isRecent(at: call.unixSeconds) else { return false }
-      if heartbeat.catalogIndex >= index { return true }
-      call.pause(milliseconds: 1000)
+    var heartbeat = IssuerHeartbeat()
+    try call.poll(seconds: 20) {
+      heartbeat = try IssuerHeartbeat(client)
+      return heartbeat.catalogIndex >= index || !heartbeat.isRecent(at: call.unixSeconds)
     }
-    return false
+    return heartbeat.catalogIndex >= index && heartbeat.isRecent(at: call.unixSeconds)
   }
 }

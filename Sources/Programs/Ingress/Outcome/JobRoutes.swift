@@ -6,9 +6,8 @@ import IngressRecords
 /// Tells `job plan` and `job run` what the ingress makes of a job's tags.
 package struct JobRoutes {
   private static let confirmationSeconds = 90
-  /// How long to wait before reading the diagnostics of `/v1/overview`. They have no timestamp, so this delay gives the
-  /// issuer time to report on the new version of the job.
-  private static let overviewDelayMilliseconds = 10_000
+  /// How long the instances that a release has replaced may take to leave the catalog.
+  private static let withdrawalSeconds = 10
 
   private let job: JobView
   private let namespace: String
@@ -81,7 +80,10 @@ package struct JobRoutes {
         call.printResult("==> Waiting for the ingress")
         problems = try awaitRegistrations(call)
       }
-      if problems.isEmpty { problems = try settings == nil ? diagnostics(call) : reportedProblems(call) }
+      if problems.isEmpty {
+        try awaitWithdrawals(call)
+        problems = try settings == nil ? diagnostics(call) : reportedProblems(call)
+      }
     } catch {
       problems = ["Its routes cannot be checked: \(FailureLog.text(of: error))"]
     }
@@ -116,12 +118,28 @@ package struct JobRoutes {
   private func awaitRegistrations(_ call: any IngressCall) throws -> [String] {
     let path = "/v1/job/" + job.id.percentEncoded() + "/services"
     var missing = Self.unregisteredServices(of: job, among: [])
-    for _ in 0..<Self.confirmationSeconds where !missing.isEmpty {
-      call.pause(milliseconds: 1000)
+    guard !missing.isEmpty else { return [] }
+    try call.poll(seconds: Self.confirmationSeconds) {
       let registered = try client.api.list(path, [("namespace", namespace)], of: ServiceRegistrationView.self)
       missing = Self.unregisteredServices(of: job, among: registered)
+      return missing.isEmpty
     }
     return missing.map { "The service \($0.quoted) is not registered with its tags yet. Check 'nomad job status'." }
+  }
+
+  /// Waits until no stopped instance asks for a route any more, since its rules pass to its successor only then. One
+  /// whose host is silent stays registered for longer, and the issuer's report says whether that does harm.
+  private func awaitWithdrawals(_ call: any IngressCall) throws {
+    let path = "/v1/job/" + job.id.percentEncoded()
+    let query: [Parameter] = [("namespace", namespace)]
+    let all = try client.api.list(path + "/allocations", query, of: AllocationView.self)
+    let stopped = Set(all.filter { $0.desiredStatus != "run" && $0.clientStatus == "running" }.map(\.id))
+    guard !stopped.isEmpty else { return }
+    try call.poll(seconds: Self.withdrawalSeconds) {
+      try !client.api.list(path + "/services", query, of: ServiceRegistrationView.self).contains {
+        stopped.contains($0.allocID) && TraefikTags.asksForRoutes($0.tags)
+      }
+    }
   }
 
   private func reportedProblems(_ call: any IngressCall) throws -> [String] {
@@ -131,13 +149,12 @@ package struct JobRoutes {
     var names: [IngressReport.Entry] = []
     var unrouted: [IngressReport.Entry] = []
     var isIncomplete = false
-    for _ in 0..<Self.confirmationSeconds {
+    try call.poll(seconds: Self.confirmationSeconds) {
       let report = try IngressStatus.report(client)
       names = report.names
       isIncomplete = report.omitsUnroutedNames(of: namespace)
       unrouted = names.filter { entry in isAboutJob(entry) && !entry.isRouted }
-      if unrouted.allSatisfy({ $0.state == .refused }), !isIncomplete || !unrouted.isEmpty { break }
-      call.pause(milliseconds: 1000)
+      return unrouted.allSatisfy { $0.state == .refused } && (!isIncomplete || !unrouted.isEmpty)
     }
     for note in IngressStatus.sharingNotes(on: names, about: { $0.namespace == namespace && $0.job == job.id }) {
       call.printError("Warning: " + note.withoutControls())
@@ -170,17 +187,32 @@ package struct JobRoutes {
     return names.contains { name in name == service || name.isEmpty || name.contains("${") }
   }
 
+  /// As `reportedProblems`, for a token that sees only what the overview tells about its own jobs.
   private func diagnostics(_ call: any IngressCall) throws -> [String] {
-    call.pause(milliseconds: Self.overviewDelayMilliseconds)
-    let all = try client.api.get("/v1/overview", [("namespace", namespace)], as: OverviewView.self).diagnostics ?? []
-    let own = all.filter { $0.isAboutIngress && $0.namespace == namespace && $0.subject == job.id }
+    let query: [Parameter] = [("namespace", namespace)]
+    let index = try client.api.getIndexed("/v1/services", query).index
+    var overview = OverviewView(json: .null)
+    var unconfirmed: [String] = []
+    try call.poll(seconds: Self.confirmationSeconds) {
+      overview = try client.api.get("/v1/overview", query, as: OverviewView.self)
+      let names = overview.jobs.first { $0.id == job.id && $0.namespace == namespace }?.json.rows("Names") ?? []
+      unconfirmed = names.filter { name in
+        name["Routed"]?.bool == false && name.text("State") != IngressReport.State.refused.rawValue
+          && expectsInstances(of: name.text("Service"))
+      }.map { "\($0.text("Name")): \($0.text("Cause").isEmpty ? "No proxy has its route." : $0.text("Cause"))" }
+      if overview.ingressIndex ?? index < index { unconfirmed = [IngressProblem.staleReport.description] }
+      return unconfirmed.isEmpty
+    }
+    let own = (overview.diagnostics ?? []).filter {
+      $0.isAboutIngress && $0.namespace == namespace && $0.subject == job.id
+    }
     func text(_ diagnostic: DiagnosticView) -> String {
       "\(diagnostic.summary) \(diagnostic.cause) \(diagnostic.remedy)"
     }
     for diagnostic in own where !diagnostic.isIngressRefusal && diagnostic.severity != "notice" {
       call.printError("Warning: " + text(diagnostic).withoutControls())
     }
-    return own.filter(\.isIngressRefusal).map(text)
+    return own.filter(\.isIngressRefusal).map(text) + unconfirmed
   }
 
   /// `isBridged` says whether the service registers an address in its client's bridge network.

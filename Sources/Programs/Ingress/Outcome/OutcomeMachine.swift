@@ -12,9 +12,19 @@ struct ProxyState {
   var handshakes: [Probe: (isServed: Bool, time: Int64)] = [:]
   /// The routers by namespace, and by name in lower case. The value is Traefik's error, and empty if the router works.
   var routers: [String: [String: String]] = [:]
+  /// Where each router sends requests, by namespace and name. A proxy of nomadd 0.2.0 does not tell.
+  var servers: [String: [String: [String]]] = [:]
+  /// By namespace, the claims that the proxy was last seen to serve.
+  var served: [String: [NameClaim]] = [:]
   /// Why nothing could be observed.
   var failure: String?
   var refreshedAt: Int64 = 0
+
+  /// Whether a router of the claim leads to an instance that should get no requests any more.
+  func lags(behind claim: NameClaim) -> Bool {
+    let wanted = Set(claim.targets.map(\.address.description))
+    return claim.routers.contains { !wanted.isSuperset(of: servers[claim.namespace]?[$0] ?? []) }
+  }
 }
 
 /// Compares the routers and the certificate that each host name should have with those that the proxies serve, without
@@ -24,6 +34,8 @@ struct OutcomeMachine {
   static let loadingSeconds: Int64 = 60
   /// The time after which an instance that a proxy cannot reach is no longer taken to be starting or stopping.
   static let connectingSeconds: Int64 = 30
+  /// The time after which a proxy that still uses former instances is no longer taken to be switching.
+  static let switchingSeconds: Int64 = 5
   /// The time after which a name that waits for its order counts as failed.
   static let orderingSeconds: Int64 = 600
 
@@ -80,6 +92,11 @@ struct OutcomeMachine {
           return status.with(.refused, .notServed("route", at: address))
         }
         gaps.append((.notServed("route", at: address), seconds))
+      }
+      if proxy.lags(behind: claim) {
+        status.isRouted = false
+        let seconds = secondsWaited(address + " instances of " + claim.name)
+        if seconds >= switchingSeconds { gaps.append((.notServed("present instances", at: address), seconds)) }
       }
       guard let probe = status.probe, proxy.handshakes[probe]?.isServed != true else { continue }
       if proxy.handshakes[probe] == nil {

@@ -111,14 +111,28 @@ struct ProxyReader {
     var api = api
     api.tls.serverName = state.serverName
     for (namespace, own) in Dictionary(grouping: claims, by: \.namespace).sortedByKey {
-      let known = state.routers[namespace, default: [:]]
-      guard own.flatMap(\.routers).contains(where: { known[$0] == nil }) else { continue }
+      guard own != state.served[namespace], own.contains(where: { !$0.routers.isEmpty }) else { continue }
       let query: [Parameter] = [("search", settings.label(of: namespace)), ("per_page", "100000")]
       let response = try api.get(ProxyCatalog.routersPath, query, bytesMax: Self.responseBytesMax)
       let found = response.value?.list(of: TraefikRouterView.self) ?? []
       state.routers[namespace] = Dictionary(found.map { ($0.name.lowercased(), Self.error(of: $0)) }) { first, _ in
         first
       }
+      state.servers[namespace] = try servers(matching: query, with: api)
+      let isServed = own.allSatisfy { claim in
+        !state.lags(behind: claim) && claim.routers.allSatisfy { state.routers[namespace]?[$0] != nil }
+      }
+      state.served[namespace] = isServed ? own : nil
+    }
+  }
+
+  private func servers(matching query: [Parameter], with api: APIClient) throws -> [String: [String]] {
+    do {
+      let response = try api.get(ProxyCatalog.servicesPath, query, bytesMax: Self.responseBytesMax)
+      let found = response.value?.list(of: TraefikServiceView.self) ?? []
+      return Dictionary(found.flatMap { service in service.routers.map { ($0, service.servers) } }) { $0 + $1 }
+    } catch let error as ClientError where error.status == 404 {
+      return [:]
     }
   }
 

@@ -15,6 +15,8 @@ struct NameClaim: Equatable {
   struct Target: Equatable {
     var address: SocketAddress
     var nodeID: String
+    /// Tells an instance from an earlier one at the same address.
+    var createIndex: Int64 = 0
   }
 
   /// Empty if the tags of the service are refused as a whole.
@@ -63,7 +65,8 @@ struct NamespaceRoutes {
         guard let host = IPAddress(instance.address), let port = UInt16(tagged?.port ?? "\(instance.port)") else {
           return nil
         }
-        return NameClaim.Target(address: SocketAddress(host, port: port), nodeID: instance.nodeID)
+        return NameClaim.Target(
+          address: SocketAddress(host, port: port), nodeID: instance.nodeID, createIndex: instance.createIndex)
       }
     }
   }

@@ -10,8 +10,8 @@ enum ProxyCatalog {
   static let challengePrefix = "/.well-known/acme-challenge/"
   /// A proxy answers this path once it has loaded its routes.
   static let readyPath = challengePrefix + "ingress.ready"
-  /// The only path of Traefik's API that a proxy serves, and only with `IngressSettings.proxyToken`.
-  static let routersPath = "/api/http/routers"
+  /// The only paths of Traefik's API that a proxy serves, and only with `IngressSettings.proxyToken`.
+  static let routersPath = "/api/http/routers", servicesPath = "/api/http/services"
   /// Traefik's metrics, which need the same token.
   static let metricsPath = "/metrics"
   /// Starts the names of the routers that answer for a job without a healthy instance.
@@ -118,6 +118,7 @@ enum ProxyCatalog {
     }
     let tags = [
       TagSection.routers.tags("routers", guarded(routersPath, "api@internal")),
+      TagSection.routers.tags("services", guarded(servicesPath, "api@internal")),
       TagSection.routers.tags("metrics", guarded(metricsPath, "prometheus@internal")),
       routes.flatMap { outages(in: $0, plain: plain, settings) },
       TagSection.routers.tags("redirect", router), TagSection.middlewares.tags("redirect", redirect),

@@ -50,7 +50,7 @@ package struct RoutesTask {
       }
       answerRequest(on: connection)
       close(connection)
-      // Traefik has its routes, and does not ask again for two seconds.
+      // Traefik has its routes, and its next request can wait.
       guard areProbesDue else { continue }
       areProbesDue = false
       var log = probeLog
@@ -84,7 +84,10 @@ package struct RoutesTask {
       chunk.removeLast(chunk.count - count)
       http.handleReceived(id, chunk.bytes, at: .start, effects: &effects)
       guard case .request(let requestID, let request)? = http.takeEvents().first else { continue }
-      let content = request.path == "/v1/services" ? ProxyCatalog.services : currentCatalog()
+      let isList = request.path == "/v1/services"
+      // Traefik asks again at once, so holding its request is what lets it follow the catalog without delay.
+      if isList, known != nil, !hasSkippedUpdate { client.awaitCatalog(after: reader.index, call) }
+      let content = isList ? ProxyCatalog.services : currentCatalog()
       http.respond(requestID, Self.response(content), at: .start, effects: &effects)
     }
     var bytes: [UInt8] = []

@@ -81,6 +81,9 @@ struct DeployCommand {
       return try client.json(client.put(running.path + "/plan", [], body)).as(PlanView.self).diff
     }
     print(plan, after: nil, call)
+    if plan.isChanged || !plan.unbuilt.isEmpty {
+      for line in try ReleaseRoom.remarks(on: plan, client) { call.console.print("    " + line.withoutControls()) }
+    }
     if !call.flags.bool(.dryRun) {
       guard try consents(to: plan.losses, running.name, call) else { return nil }
       if !images.unbuilt.isEmpty {
@@ -231,8 +234,10 @@ struct DeployCommand {
   private func printAddresses(_ earlier: JobRoutes?) throws -> Int32 {
     var urls: [String] = []
     if !job.routeTags.isEmpty {
-      if let routes = earlier ?? awaitIngress() {
-        if isChanged || !routes.warnings.isEmpty, case let code = routes.confirm(call), code != 0 { return code }
+      if let routes = earlier ?? JobRoutes(job, client) {
+        // A command that is repeated after an interruption has followed a release too.
+        let hasReleased = isChanged || running.current?.stable == false
+        if hasReleased || !routes.warnings.isEmpty, case let code = routes.confirm(call), code != 0 { return code }
         let overview = try client.getIfPresent("/v1/overview", as: OverviewView.self)
         let own = overview?.jobs.first { $0.id == running.name && $0.namespace == running.namespace }
         urls = Set(own?.requestedURLs ?? []).sorted()
@@ -246,18 +251,6 @@ struct DeployCommand {
     }
     for url in try publishedPorts() + urls { call.console.print(url.withoutControls()) }
     return 0
-  }
-
-  /// A namespace's token learns of the ingress only from the report on one of its jobs, which takes some seconds.
-  private func awaitIngress() -> JobRoutes? {
-    guard application.isCompose, isChanged, ImpactWarnings(client, call).hasLimitedToken() else {
-      return JobRoutes(job, client)
-    }
-    for _ in 0..<15 {
-      if let routes = JobRoutes(job, client) { return routes }
-      call.system.pause(1000)
-    }
-    return nil
   }
 
   /// A line for each static port.

@@ -19,7 +19,7 @@ enum FormerRelease {
     }
     let rest = job.json.without(
       "Meta", "Version", "Stable", "Stop", "Status", "StatusDescription", "SubmitTime", "SubmittedBy", "NomadTokenID",
-      "VersionTag", "ModifyIndex", "JobModifyIndex", "TaskGroups.Count", "TaskGroups.Meta")
+      "Origin", "VersionTag", "ModifyIndex", "JobModifyIndex", "TaskGroups.Count", "TaskGroups.Meta")
     return metas + [rest.sorted]
   }
 

@@ -1,5 +1,6 @@
 import Base
 import HTTP
+import Ingress
 import Workload
 
 /// Follows a release of a job to its end. It prints a line whenever a group's state changes and never moves the cursor,
@@ -25,6 +26,20 @@ struct ReleaseMonitor {
     do throws(ClientError) { return try monitor.follow(evaluation) } catch {
       return call.fail(
         "The outcome is unknown (\(error.text)). The servers go on with the release; see 'nomad job status \(job)'.")
+    }
+  }
+
+  /// As `follow`, and then waits until the ingress sends the job's visitors to that version.
+  static func followToIngress(job: String, evaluation: String, _ client: APIClient, _ call: Invocation) -> Int32 {
+    let code = follow(job: job, evaluation: evaluation, client, call)
+    return code == 0 ? confirmRoutes(of: job, client, call) : code
+  }
+
+  /// Returns 0 if the job has no routes, or if the ingress sends its visitors to the present instances.
+  static func confirmRoutes(of job: String, _ client: APIClient, _ call: Invocation) -> Int32 {
+    call.attempt("The routes cannot be checked") {
+      let current = try client.get("/v1/job/" + job.percentEncoded(), as: JobView.self)
+      return current.stop ? 0 : JobRoutes(current, client)?.confirm(call) ?? 0
     }
   }
 
@@ -63,10 +78,12 @@ struct ReleaseMonitor {
       return 0
     }
     let cause = state.cause(of: deployment)
+    if let kept = deployment.keptImages { call.console.print((kept + ".").withoutControls()) }
     if deployment.reverts, state.job.version > job.version {
       call.console.print("Version \(job.version) has failed. The servers go back to the former one.")
       output = ReleaseOutput(client, call.console)
       state = try watch(state.job)
+      if !state.lackingGroups.isEmpty { _ = DiagnosticReport.print(job: id, in: job.namespace, client, call) }
     }
     return call.fail(state.verdict(on: job.version, cause: cause))
   }
@@ -88,7 +105,7 @@ struct ReleaseMonitor {
   /// Prints the progress of a version until it runs, has failed or is replaced.
   private mutating func watch(_ job: JobView) throws(ClientError) -> ReleaseState {
     let order = job.order
-    var pause = 20
+    var waited = 0
     var lastProgress = call.system.now()
     var steadyAt = Int64.min
     // A release that had succeeded before this command looked has no progress to show.
@@ -118,8 +135,9 @@ struct ReleaseMonitor {
       } else if now >= steadyAt {
         return state
       }
+      let pause = min(max(waited / 25, 40), 500)
       call.system.pause(pause)
-      pause = min(2 * pause, 500)
+      waited += pause
     }
   }
 

@@ -86,7 +86,10 @@ struct ReleaseState {
   }
 
   func cause(of failed: DeploymentView) -> String {
-    cause(in: failed.taskGroups.map { $0.name }, version: failed.jobVersion) ?? failed.statusDescription
+    guard !failed.statusDescription.hasPrefix(Deployment.FailureCode.preparation.rawValue) else {
+      return failed.statusDescription
+    }
+    return cause(in: failed.taskGroups.map { $0.name }, version: failed.jobVersion) ?? failed.statusDescription
   }
 
   /// The last line about a version that has failed: why, and what runs now.
@@ -115,6 +118,12 @@ extension JobView {
 
 extension DeploymentView {
   var hasEnded: Bool { ["successful", "failed", "cancelled"].contains(status) }
+  /// What a failure has left on its new image, as a sentence without a full stop.
+  var keptImages: String? {
+    statusDescription.split(separator: " - ").first { $0.hasSuffix(Deployment.keptImageText) }.map {
+      String($0.trimmingPrefix("not rolling back as "))
+    }
+  }
   /// Whether it has failed, and the servers go back to a stable version if there is one.
   var reverts: Bool { status == "failed" && taskGroups.contains { $0.value.autoRevert } }
 }

@@ -14,7 +14,7 @@ enum JobChangeCommands {
       help: "Resubmits an earlier version of a job as a new one: by default, the former healthy release.",
       options: [
         detach, Option(.skipCanary, help: "Replace instances without canaries. Needs the right to submit jobs."),
-        verbose,
+        verbose, yes,
       ], run: revert)
     return [
       revert, revert.alias("rollback"), revert.alias("job", "rollback"),
@@ -76,13 +76,22 @@ enum JobChangeCommands {
       ImpactWarnings(match.client, call).warn { check throws(ClientError) in
         try check.warningsForReverting(match.path, to: version)
       }
+      // A token may be allowed to revert what it cannot read.
+      let reader = ImpactWarnings(match.client, call).client
+      let versions = (try? reader.get(match.path + "/versions", as: JobVersionsView.self).versions) ?? []
+      let target = versions.first { $0.version == version }
+      let downgrades = target.map { ImpactWarnings.downgrades(from: versions[0], to: $0) } ?? []
+      guard ImpactWarnings(match.client, call).confirm({ _ throws(ClientError) in downgrades }) else { return 1 }
       if call.flags.bool(.skipCanary) { return try revertWithoutCanaries(match, to: version, call) }
       let body: RequestBody<RevertField> = [.jobID: .string(match.id), .jobVersion: .integer(version)]
       let answer = try match.client.json(match.client.put(match.path + "/revert", [], body)).as(WriteReplyView.self)
-      guard number == nil, !answer.evalID.isEmpty, !call.flags.bool(.detach) else {
-        return finish(answer.evalID, client, call)
+      guard !answer.evalID.isEmpty, !call.flags.bool(.detach) else { return finish(answer.evalID, client, call) }
+      guard number == nil else {
+        let code = finish(answer.evalID, client, call)
+        guard code == 0, target?.routeTags.isEmpty == false else { return code }
+        return ReleaseMonitor.confirmRoutes(of: match.id, match.client, call)
       }
-      return ReleaseMonitor.follow(job: match.id, evaluation: answer.evalID, match.client, call)
+      return ReleaseMonitor.followToIngress(job: match.id, evaluation: answer.evalID, match.client, call)
     }
   }
 

@@ -1,4 +1,5 @@
 import HTTP
+import Workload
 
 /// Warns of an operation's effects on jobs and their data before it runs. The web UI shows the same warnings.
 struct ImpactWarnings {
@@ -306,6 +307,18 @@ struct ImpactWarnings {
 
   // MARK: Versions
 
+  /// One warning for each service whose volume would get an earlier image from a registry. An application's own
+  /// builds go back with every rollback, which asks nothing.
+  static func downgrades(from current: JobView, to target: JobView) -> [String] {
+    let older = target.taskGroups.compactMap(\.json.object).map { JobGroup($0) }
+    return current.taskGroups.filter { !current.order.isStep($0.name) && $0.tasks.allSatisfy(\.pushedBuild.isEmpty) }
+      .compactMap(\.json.object).map { JobGroup($0) }.compactMap { group in
+        guard let image = older.first(where: group.takesDataForward)?.images.first else { return nil }
+        return "\(group.name) goes back to \(image.prefix { $0 != "@" }), which may refuse the files of its present "
+          + "image. If so, only 'nomad volume restore' or a release of the newer image brings it back."
+      }
+  }
+
   /// Warns of the effects of reverting the job at the API path `path`, unless the servers will refuse the version.
   func warningsForReverting(_ path: String, to number: Int64) throws(ClientError) -> [String] {
     let versions = try client.get(path + "/versions", as: JobVersionsView.self).versions
@@ -328,7 +341,9 @@ struct ImpactWarnings {
       let now = current.taskGroups.first { $0.name == name }.map { $0.count ?? 0 } ?? count
       if now != count { sentences.append("The count of group \(name) goes from \(now) to \(count).") }
       let update = group.update
-      if update.canary ?? 0 > 0, !call.flags.bool(.skipCanary) {
+      // Under `ReleaseRules` that is the usual way, and takes seconds.
+      let switchesOnce = group.json.object.flatMap { JobGroup($0).releaseRules }?.switchesOnce == true
+      if update.canary ?? 0 > 0, !switchesOnce, !call.flags.bool(.skipCanary) {
         let until = update.autoPromote ? "they are healthy" : "you run 'nomad job promote \(target.id)'"
         sentences.append(
           "Group \(name) replaces instances only after canaries: those that run now keep serving until "

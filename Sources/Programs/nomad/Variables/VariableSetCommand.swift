@@ -108,7 +108,7 @@ enum VariableSetCommand {
       }
     }
     for (job, evaluation) in begun where !call.flags.bool(.detach) {
-      code = max(code, ReleaseMonitor.follow(job: job, evaluation: evaluation, client, call))
+      code = max(code, ReleaseMonitor.followToIngress(job: job, evaluation: evaluation, client, call))
     }
     return code
   }

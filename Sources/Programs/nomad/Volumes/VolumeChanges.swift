@@ -1,5 +1,6 @@
 import Base
 import HTTP
+import Workload
 
 /// Asks the leader to back up, move or restore volumes, and follows its progress.
 struct VolumeChanges {
@@ -133,29 +134,50 @@ struct VolumeChanges {
     try move(volumes, to: node)
   }
 
-  /// Runs `body`, and then waits until the jobs that were running on the volumes do so again.
+  /// Runs `body`, and then waits until the jobs that were serving from the volumes do so again, also to visitors.
   func restartingUsers(of volumes: [VolumeHistoryView], _ body: () throws(ClientError) -> Void) throws(ClientError) {
     let before = try runningJobs(on: volumes)
+    let passing = try runningJobs(on: volumes, passingChecks: true)
     try body()
     guard !before.isEmpty else { return }
     let end = call.system.now() + Self.startTimeout.nanoseconds
-    call.console.print("==> Waiting for \(before.sorted().joined(separator: ", ")) to start".withoutControls())
-    while let job = before.subtracting(try runningJobs(on: volumes)).min() {
-      guard call.system.now() < end else {
-        throw ClientError(text: "the data is in place, but \(job.goQuoted) has not started; 'nomad status' says why")
+    let names = before.map(\.id).sorted().joined(separator: ", ")
+    call.console.print("==> Waiting for \(names) to start".withoutControls())
+    for (jobs, passingChecks) in [(before, false), (passing, true)] {
+      while let job = jobs.subtracting(try runningJobs(on: volumes, passingChecks: passingChecks)).min() {
+        guard call.system.now() < end else {
+          let state = passingChecks ? "is not healthy" : "has not started"
+          throw ClientError(text: "the data is in place, but \(job.id.goQuoted) \(state); 'nomad status' says why")
+        }
+        call.system.pause(Self.pollMilliseconds)
       }
-      call.system.pause(Self.pollMilliseconds)
+    }
+    for job in passing.sorted() where ReleaseMonitor.confirmRoutes(of: job.id, client(in: job.namespace), call) != 0 {
+      throw ClientError(text: "the data is in place, but visitors do not reach \(job.id.goQuoted)")
     }
     call.console.print("==> Running")
   }
 
-  private func runningJobs(on volumes: [VolumeHistoryView]) throws(ClientError) -> Set<String> {
-    var jobs: Set<String> = []
+  /// With `passingChecks`, only the jobs in which each user of the volumes passes its checks and has its ports open.
+  private func runningJobs(on volumes: [VolumeHistoryView], passingChecks: Bool = false) throws(ClientError)
+    -> Set<JobKey>
+  {
+    var running: Set<JobKey> = []
+    var failing: Set<JobKey> = []
     for volume in volumes.filter({ $0.kind == "dynamic" }).map(\.volume) {
-      let users = try client(in: volume.namespace).get(VolumeKind.host.path(volume.id), as: VolumeView.self).allocations
-      jobs.formUnion(users.filter { $0.isLiveAllocation && $0.clientStatus == "running" }.map(\.jobID))
+      let client = client(in: volume.namespace)
+      for user in try client.get(VolumeKind.host.path(volume.id), as: VolumeView.self).allocations
+      where user.isLiveAllocation && user.clientStatus == "running" {
+        let job = JobKey(namespace: volume.namespace, id: user.jobID)
+        running.insert(job)
+        guard passingChecks else { continue }
+        // A host that does not answer has nothing that passes.
+        let checks = try? client.withShortTimeouts.get("/v1/client/allocation/\(user.id)/checks").object?.members
+        let passes = checks?.allSatisfy { $0.value.text("Status") == "success" || $0.value.text("Mode") == "readiness" }
+        if passes != true { failing.insert(job) }
+      }
     }
-    return jobs
+    return running.subtracting(failing)
   }
 }
 

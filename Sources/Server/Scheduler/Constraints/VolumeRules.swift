@@ -102,14 +102,22 @@ struct VolumeRules {
   ) -> [Int] {
     func writes(_ allocation: Allocation) -> Bool { allocation.requests(forVolume: name).contains { !$0.isReadOnly } }
     let ids = snapshot.fleet.ids
+    func waits(at slot: Int) -> Bool {
+      snapshot.fleet.kind(at: slot)?.attributes[NodeAttribute.nomaddMarker.name] != nil
+    }
     func storedWriters(at slot: Int) -> [AllocationID] {
-      let waits = snapshot.fleet.kind(at: slot)?.attributes[NodeAttribute.nomaddMarker.name] != nil
+      let waits = waits(at: slot)
       return snapshot.allocations(on: ids[slot]).filter { writes($0) && (!waits || $0.desiredStatus == .run) }.map(\.id)
     }
     let stored = writers[name] ?? Dictionary(uniqueKeysWithValues: slots.map { ($0, storedWriters(at: $0)) })
     writers[name] = stored
     let planned = Set(plan.placed.filter(writes).compactMap(\.nodeID))
-    return slots.filter { planned.contains(ids[$0]) || stored[$0]?.contains { $0 != previous?.id } == true }
+    func remains(_ id: AllocationID, at slot: Int) -> Bool {
+      id != previous?.id && !(waits(at: slot) && plan.stopped.contains { $0.id == id })
+    }
+    return slots.filter { slot in
+      planned.contains(ids[slot]) || stored[slot]?.contains { remains($0, at: slot) } == true
+    }
   }
 
   /// The IDs of the volumes to which an allocation of a sticky group is tied; nil if it may claim a new one.

@@ -11,8 +11,15 @@ public struct DeploymentWatch: Sendable {
     case reschedule([AllocationID])
     /// All canaries are healthy, and promotion is automatic.
     case promote
-    /// Fail the deployment. `revertTo` is the job version to roll back to.
-    case fail(description: String, revertTo: UInt64?)
+    /// Fail the deployment. `revertTo` is the job version to roll back to, apart from the groups `keeping`.
+    case fail(description: String, revertTo: UInt64?, keeping: [String] = [])
+
+    /// The version that a failure stores, without its time; nil if it reverts nothing.
+    public func revertedJob(after deployment: Deployment, among versions: [Job]) -> Job? {
+      guard case .fail(_, let number, let names) = self else { return nil }
+      let kept = versions.first { $0.version == deployment.jobVersion }?.groups.filter { names.contains($0.name) }
+      return versions.first { $0.version == number }?.automaticallyReverted(keeping: kept ?? [])
+    }
   }
 
   /// The log index up to which health reports have triggered an evaluation.
@@ -94,8 +101,26 @@ public struct DeploymentWatch: Sendable {
       let text = " - not rolling back to stable job version \(stable.version) as the namespace no longer allows it"
       return .fail(description: description + text, revertTo: nil)
     }
-    return .fail(
-      description: description + " - rolling back to job version \(stable.version)", revertTo: stable.version)
+    let ahead = current.groups.filter { group in
+      deployment.groups[group.name]?.hasTakenOver == true && !current.specification.order.isStep(group.name)
+        && stable.groups.contains(where: group.takesDataForward)
+    }
+    let names = ahead.map { $0.name }
+    let reason = names.joined(separator: " and ") + " " + Deployment.keptImageText
+    guard ahead.isEmpty || stable.mayKeep(ahead, of: current) else {
+      return .fail(description: description + " - not rolling back as " + reason, revertTo: nil)
+    }
+    let text = (ahead.isEmpty ? "" : " - " + reason) + " - rolling back to job version \(stable.version)"
+    return .fail(description: description + text, revertTo: stable.version, keeping: names)
+  }
+}
+
+extension Job {
+  /// Whether going back to this version, but with these groups of the `failed` one, is both safe and a change.
+  /// A group that has another name here would get its former image.
+  fileprivate func mayKeep(_ groups: [JobGroup], of failed: Job) -> Bool {
+    groups.allSatisfy { specification.group($0.name) != nil }
+      && !automaticallyReverted(keeping: groups).specification.isSame(as: failed.specification)
   }
 }
 
@@ -138,6 +163,9 @@ extension Deployment {
 }
 
 extension DeploymentGroup {
+  /// Whether a healthy instance of the new version has taken the place of an old one.
+  fileprivate var hasTakenOver: Bool { healthy > 0 && (desiredCanaries == 0 || isPromoted) }
+
   var isComplete: Bool {
     healthy >= (desiredCanaries > 0 && !isPromoted ? desiredCanaries : desiredTotal)
   }

@@ -23,43 +23,72 @@ public struct ReleasePreparation: Hashable, Sendable {
 
   /// Nil if the release may begin. Precondition: no allocation has the new version, and
   /// `draft` has recorded the existing allocations, and decided nothing.
-  init?(_ allocations: [Allocation], _ classifier: AllocationClassifier, _ draft: PlanDraft<some SchedulerSnapshot>) {
+  init?(
+    _ allocations: [Allocation], _ classifier: AllocationClassifier, _ draft: PlanDraft<some SchedulerSnapshot>,
+    shape: inout ReleaseShape
+  ) {
     let (job, deployment) = (classifier.job, classifier.deployment)
     guard job.type == .service else { return nil }
-    let wanted = allocations.filter { $0.desiredStatus == .run && $0.nextAllocation == nil }
     // A failed release stays held, even if what it has missed has appeared since.
     if deployment?.failureCode == .preparation { return }
+    let wanted = allocations.filter { $0.desiredStatus == .run && $0.nextAllocation == nil }
+    let running = wanted.filter { $0.clientStatus == .running && draft.fetchesImages(for: $0) }.compactMap(\.job)
+      .max { $0.version < $1.version }
+    let hasRules = job.groups.contains { $0.releaseRules != nil }
+    guard running != nil || hasRules else { return nil }
+    let (changed, grown) = Self.changedGroups(wanted, running: running, classifier)
+    // A step has ended before its dependants start, so it takes no room from them.
+    let lasting = (changed + grown).filter { !classifier.order.isStep($0.name) }
+    func failures(of groups: [JobGroup], _ shape: ReleaseShape?) -> [PlacementFailure] {
+      groups.isEmpty ? [] : draft.rehearsal(of: groups, replacing: wanted, classifier, shape).plan.placementFailures
+    }
+    // A port or a volume that an old instance holds is free later, but the room of a canary must be there at once.
+    func shortages(_ shape: ReleaseShape) -> [PlacementFailure] {
+      failures(of: lasting, shape).filter(\.reason.isAmount)
+    }
+    shape.chooseCanaries(among: changed) { shortages($0).isEmpty }
     guard let needs = draft.snapshot.releaseNeeds, deployment?.status != .successful,
       deployment.flatMap({ needs.preparedNodes(of: $0.id) }) == nil
     else { return nil }
-    // Without a running allocation there is nothing to lose.
-    if let running = wanted.filter({ $0.clientStatus == .running && draft.fetchesImages(for: $0) }).compactMap(\.job)
-      .max(by: { $0.version < $1.version })
-    {
-      let holders = wanted.filter {
-        classifier.doneIDs.contains($0.id) || ($0.health?.isCanary != true && $0.clientStatus != .complete)
-      }
-      let byGroup = Dictionary(grouping: holders, by: \.groupName)
-      let changed = job.groups.filter { group in
-        guard group.count > 0 else { return false }
-        guard let own = byGroup[group.name] else {
-          return classifier.order.ends(group.name)
-            || GroupChange(of: group.name, from: running, to: job) == .replacement
-        }
-        return own.contains { !classifier.runsCurrentVersion($0) && classifier.changes.change(of: $0) == .replacement }
-      }
-      // Only a deployment can report a failure.
-      if changed.contains(where: { $0.update?.maxParallel ?? 0 > 0 }) {
-        obstacle = changed.lazy.compactMap { needs.missingSecret(of: $0, in: job) }.first
-        if obstacle == nil, changed.contains(where: \.needsRehearsal) {
-          inspect(draft.rehearsal(of: changed, replacing: wanted, classifier), of: changed, in: job, needs)
-        }
+    // A scaling waits for room, as in Nomad, and so does an automatic revert, after which nobody would try again.
+    // A stable version is no release, although all records of its allocations may be gone after a long outage.
+    if hasRules, !job.isStable, job.origin != .scaling, job.origin != .automaticRevert {
+      let steps = changed.filter { classifier.order.isStep($0.name) }
+      let atEnd = failures(of: lasting, nil) + failures(of: steps, nil)
+      obstacle =
+        atEnd.lazy.compactMap { $0.obstacle(in: job, isTemporary: false) }.first
+        ?? shortages(shape).lazy.compactMap { $0.obstacle(in: job, isTemporary: true) }.first
+    }
+    // Without a running allocation there is nothing to lose. Only a deployment can report a failure.
+    if running != nil, changed.contains(where: { $0.update?.maxParallel ?? 0 > 0 }) {
+      obstacle = obstacle ?? changed.lazy.compactMap { needs.missingSecret(of: $0, in: job) }.first
+      if obstacle == nil, changed.contains(where: \.needsRehearsal) {
+        inspect(draft.rehearsal(of: changed, replacing: wanted, classifier, shape), of: changed, in: job, needs)
       }
     }
     // A preparation that has begun is also ended by the leader, who then corrects the description.
     guard obstacle != nil || !images.isEmpty || deployment?.statusDescription == Deployment.preparingDescription else {
       return nil
     }
+  }
+
+  /// The groups that get new allocations for their old ones, and those that only get more.
+  private static func changedGroups(_ wanted: [Allocation], running: Job?, _ classifier: AllocationClassifier)
+    -> (changed: [JobGroup], grown: [JobGroup])
+  {
+    let holders = wanted.filter {
+      classifier.doneIDs.contains($0.id) || ($0.health?.isCanary != true && $0.clientStatus != .complete)
+    }
+    let byGroup = Dictionary(grouping: holders, by: \.groupName)
+    func isChanged(_ group: JobGroup) -> Bool {
+      guard let own = byGroup[group.name] else {
+        guard let running, !classifier.order.ends(group.name) else { return true }
+        return GroupChange(of: group.name, from: running, to: classifier.job) == .replacement
+      }
+      return own.contains { !classifier.runsCurrentVersion($0) && classifier.changes.change(of: $0) == .replacement }
+    }
+    let groups = classifier.job.groups.filter { $0.count > 0 }
+    return (groups.filter(isChanged), groups.filter { !isChanged($0) && byGroup[$0.name]?.count ?? 0 < $0.count })
   }
 
   private mutating func inspect(
@@ -88,32 +117,46 @@ extension PlanDraft {
     slot(of: allocation).flatMap(fleet.fleet.kind)?.attributes[NodeAttribute.fetchesImages.name] != nil
   }
 
-  /// A copy in which all steps of the groups' updates have been taken.
-  fileprivate func rehearsal(of groups: [JobGroup], replacing wanted: [Allocation], _ classifier: AllocationClassifier)
-    -> PlanDraft
-  {
+  private static var rehearsedCountMax: Int { 10_000 }
+
+  /// A copy in which the groups have their new instances. With a `shape`, the old ones that outlast the start of their
+  /// successors still run; without one, the release has ended.
+  fileprivate func rehearsal(
+    of groups: [JobGroup], replacing wanted: [Allocation], _ classifier: AllocationClassifier, _ shape: ReleaseShape?
+  ) -> PlanDraft {
     let job = classifier.job
     let counts = Dictionary(job.groups.map { ($0.name, $0.count) }) { first, _ in first }
     var draft = self
     var holders: [String: Allocation] = [:]
-    for allocation in wanted.sorted(by: { ($0.createIndex, $0.id) < ($1.createIndex, $1.id) }) {
+    for allocation in wanted.sorted(by: { ($0.createIndex, $0.id) < ($1.createIndex, $1.id) })
+    where shape?.heirs(of: allocation.groupName)?.isEmpty != true {
       if allocation.health?.isCanary == true || allocation.index ?? 0 >= counts[allocation.groupName, default: 0] {
         draft.stop(allocation, Reason.notNeeded)
       } else {
         holders[allocation.name] = allocation
       }
     }
-    for group in groups {
-      draft.beginGroup(placing: group.count)
-      for index in 0..<group.count {
+    // All stops come first, because one group may take over the port or the volume of another.
+    let requests = groups.map { group in
+      let canaries = shape.map { $0.canaries[group.name] ?? group.update?.canary ?? 0 } ?? 0
+      // A count can be any number, and the further instances would add nothing to what this finds out.
+      return (0..<min(group.count, Self.rehearsedCountMax)).compactMap { index -> PlacementRequest? in
         let name = "\(job.key.id).\(group.name)[\(index)]"
-        let old = holders[name]
-        if let old, !old.isTerminal, classifier.changes.change(of: old) != .replacement { continue }
-        let request =
-          old == nil || index < group.update?.canary ?? 0
-          ? PlacementRequest(name: name, job: job)
-          : PlacementRequest(name: name, job: job, previous: old, replacementKind: .replaces(Reason.updating))
-        if !draft.place(request, of: group), old == nil { break }
+        guard let old = holders[name] else { return PlacementRequest(name: name, job: job) }
+        if classifier.doneIDs.contains(old.id) { return nil }
+        if !old.isTerminal, classifier.changes.change(of: old) != .replacement { return nil }
+        if index < canaries { return PlacementRequest(name: name, job: job) }
+        var request = PlacementRequest(name: name, job: job, previous: old, replacementKind: .replaces(Reason.updating))
+        request.slot = draft.publishedSlot(of: request, group)
+        request.replacementKind = .follows
+        draft.stop(old, Reason.updating)
+        return request
+      }
+    }
+    for (group, requests) in zip(groups, requests) {
+      draft.beginGroup(placing: requests.count)
+      for request in requests {
+        if !draft.place(request, of: group), request.previous == nil { break }
       }
     }
     draft.plan.evaluation.status = .pending
@@ -134,7 +177,35 @@ extension JobGroup {
   }
 }
 
+extension PlacementFailure {
+  /// Why a release under `ReleaseRules` fails, with the remedy; nil if it waits instead. `isTemporary`: the room is
+  /// lacking only while old instances still run.
+  fileprivate func obstacle(in job: Job, isTemporary: Bool) -> String? {
+    guard let definition = job.specification.group(group), definition.releaseRules != nil,
+      definition.update?.maxParallel ?? 0 > 0
+    else { return nil }
+    var remedies: [String] = []
+    switch reason {
+    // A restore or a move is under way, or nothing is known.
+    case .filterReason(.dynamicVolume(_, .notReady), _), .tooSlow: return nil
+    case .amounts:
+      remedies = ["reserve less", "add a host"]
+      if isTemporary { remedies.append("stop old instances first (deploy: {update_config: {order: stop-first}})") }
+      if !definition.volumes.isEmpty { remedies.append("take its volume to a host with room ('nomad volume move')") }
+    case .filterReason(.hostVolume, _) where definition.volumes.count > 1:
+      remedies = ["bring all its volumes to one host ('nomad volume move')"]
+    case .filterReason(.dynamicVolume(_, .hasWriter), _): remedies = ["stop that writer, or mount the volume read-only"]
+    case .filterReason(.shortage(.port), _): remedies = ["publish another port, or stop the job that has it"]
+    default: remedies = ["see 'nomad node status'"]
+    }
+    return "\(group) fits nowhere\(isTemporary ? " beside the old instances" : ""): \(reason); "
+      + remedies.joined(separator: ", or ")
+  }
+}
+
 extension PlacementFailure.Reason {
+  fileprivate var isAmount: Bool { if case .amounts = self { true } else { false } }
+
   fileprivate var isMissingVolume: Bool {
     guard case .filterReason(let reason, _) = self else { return false }
     switch reason {

@@ -25,6 +25,8 @@ struct GroupReconciler {
   private let isHeld: Bool
   /// Held, and not even updated in place or scaled down.
   private var isFrozen: Bool
+  /// How many canaries a new deployment gets, if not the number in the group's `update` block.
+  private let canariesWanted: Int?
   private var isStep: Bool { classifier.order.isStep(group.name) }
   private var job: Job { classifier.job }
   /// The group's state in this version's deployment, if any.
@@ -83,8 +85,9 @@ struct GroupReconciler {
   /// `isNodeFeasible`: whether the allocation's node is still feasible for the new version.
   init(
     _ group: JobGroup, _ allocations: [Allocation], _ classifier: AllocationClassifier, budget: PlacementBudget,
-    isHeld: Bool, isFrozen: Bool = false, isNodeFeasible: (Allocation) -> Bool
+    isHeld: Bool, isFrozen: Bool = false, canaries: Int? = nil, isNodeFeasible: (Allocation) -> Bool
   ) {
+    canariesWanted = canaries
     self.isHeld = isHeld || isFrozen
     self.isFrozen = isFrozen
     self.group = group
@@ -116,7 +119,7 @@ struct GroupReconciler {
   /// How many canaries the update requires.
   private var canaryCount: Int {
     guard job.type == .service, let update = group.update, update.maxParallel > 0, !isStep else { return 0 }
-    return progress?.desiredCanaries ?? update.canary
+    return progress?.desiredCanaries ?? canariesWanted ?? update.canary
   }
 
   private func isVersionUnpromoted(_ isNodeFeasible: (Allocation) -> Bool) -> Bool {

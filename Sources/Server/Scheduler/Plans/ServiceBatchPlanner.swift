@@ -27,19 +27,23 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     var budget = PlacementBudget()
     lazy var updated = classifier.tallyOfUpdated(allocations, in: draft.fleet.fleet)
     let isFirst = !allocations.contains { $0.job?.version == job.version && $0.job?.createIndex == job.createIndex }
-    let preparation = isFirst && !isStopped ? ReleasePreparation(allocations, classifier, draft) : nil
+    var shape = ReleaseShape(allocations, classifier)
+    let preparation = isFirst && !isStopped ? ReleasePreparation(allocations, classifier, draft, shape: &shape) : nil
     let isFrozen = preparation != nil
     var order = ReleaseOrder(classifier, isFirstPass: isFirst && !isStopped)
     let (ordered, cyclic) = classifier.order.sorted(groups)
-    let reconcilers = allGroups(ordered + cyclic).map { (group: JobGroup) -> GroupReconciler in
+    var reconcilers: [GroupReconciler] = []
+    for group in allGroups(ordered + cyclic) {
       var own = byGroup[group.name] ?? []
       let awaitsFormerRun = !isStopped && own.contains(where: order.isFinishing)
       if awaitsFormerRun { own.removeAll(where: order.isFinishing) }
-      let isHeld = !draft.snapshot.isDryRun && (awaitsFormerRun || order.holds(group.name))
+      let stopsLast = !isStopped && shape.keeps(group.name, besides: reconcilers)
+      let isHeld = !draft.snapshot.isDryRun && (awaitsFormerRun || stopsLast || order.holds(group.name))
       lazy var requirements = FeasibilityChecker(group, of: job)
       // The closure tells whether an allocation's node still meets the group's constraints.
-      let reconciler = GroupReconciler(group, own, classifier, budget: budget, isHeld: isHeld, isFrozen: isFrozen) {
-        allocation in
+      let reconciler = GroupReconciler(
+        group, own, classifier, budget: budget, isHeld: isHeld, isFrozen: isFrozen, canaries: shape.canaries[group.name]
+      ) { allocation in
         // Once the work budget is exceeded the allocation keeps running, because no replacement is placed either.
         guard let slot = draft.slot(of: allocation), draft.work.admit(requirements.totalCost) else { return false }
         let lengthCost = requirements.lengthCost(at: [slot], in: draft.fleet.fleet)
@@ -51,7 +55,7 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
       }
       budget = reconciler.budget
       order.record(reconciler, own)
-      return reconciler
+      reconcilers.append(reconciler)
     }
     draft.deploymentID = deployments.start(
       reconcilers.map {
@@ -112,19 +116,6 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     }
   }
 
-  /// The node to which an update is bound, because DNS records name it for a public port. If it has no room, the old
-  /// allocation keeps running. Only a version that rules the node out moves the port.
-  private mutating func publishedSlot(of request: PlacementRequest, _ group: JobGroup) -> Int? {
-    guard case .replaces(Reason.updating) = request.replacementKind, group.hasPublicPort, let old = request.previous,
-      old.group?.hasPublicPort == true, let slot = draft.slot(of: old), draft.fleet.fleet.statuses[slot] == .ready
-    else { return nil }
-    let requirements = FeasibilityChecker(group, of: request.job)
-    let fleet = draft.fleet.fleet
-    guard draft.work.admit(requirements.totalCost), draft.work.admit(requirements.lengthCost(at: [slot], in: fleet))
-    else { return nil }
-    return requirements.fits(slot, in: fleet, allocation: old.index ?? 0) ? slot : nil
-  }
-
   private mutating func place(_ reconciler: GroupReconciler) {
     var unplacedCount = reconciler.overBudgetCount
     draft.beginGroup(placing: reconciler.requests.count)
@@ -137,12 +128,27 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
         cachedGroup = (request.job.version, request.job.specification.group(reconciler.group.name))
       }
       guard let group = cachedGroup?.group else { continue }
-      request.slot = publishedSlot(of: request, group)
+      request.slot = draft.publishedSlot(of: request, group)
       if !draft.place(request, of: group) { unplacedCount += 1 }
     }
     if reconciler.overBudgetCount > 0 { draft.refuse(reconciler.overBudgetCount, of: reconciler.group) }
     queued[reconciler.group.name] = unplacedCount
     updates[reconciler.group.name]?.preemptions = draft.plan.evicted.count - evicted
+  }
+}
+
+extension PlanDraft {
+  /// The node to which an update is bound, because DNS records name it for a public port. If it has no room, the old
+  /// allocation keeps running. Only a version that rules the node out moves the port.
+  mutating func publishedSlot(of request: PlacementRequest, _ group: JobGroup) -> Int? {
+    guard case .replaces(Reason.updating) = request.replacementKind, group.hasPublicPort, let old = request.previous,
+      old.group?.hasPublicPort == true, let slot = slot(of: old), self.fleet.fleet.statuses[slot] == .ready
+    else { return nil }
+    let requirements = FeasibilityChecker(group, of: request.job)
+    let fleet = self.fleet.fleet
+    guard work.admit(requirements.totalCost), work.admit(requirements.lengthCost(at: [slot], in: fleet))
+    else { return nil }
+    return requirements.fits(slot, in: fleet, allocation: old.index ?? 0) ? slot : nil
   }
 }
 

@@ -72,6 +72,11 @@ enum OverviewReads {
     overview.add(diagnostics: RebootService.diagnostics(in: state, rights: rights))
     if readsJobs { overview.notes += SpreadPlan.notes(in: state, rights: rights) }
     if query.configuration.privateNetwork != nil { SeparationService.complete(&overview, from: state, rights: rights) }
+    if ingress != nil {
+      // Until the issuer has written a heartbeat that can be read, its report describes nothing.
+      let items = (try? state.decrypted(IngressObservations.heartbeatVariable))?.items
+      overview.ingressIndex = max(1, items?[IngressObservations.catalogIndexItem].flatMap { UInt64($0) } ?? 0)
+    }
     overview.index = state.lastIndex
     overview.grants = grants
     overview.needsNomadLists = needsNomadLists

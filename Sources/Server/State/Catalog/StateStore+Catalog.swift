@@ -121,7 +121,7 @@ extension StateStore {
     let isSame =
       (new.clientStatus == .unknown) == (old.clientStatus == .unknown)
       && new.failingChecks.elementsEqual(old.failingChecks) { first, second in first.serviceID == second.serviceID }
-    guard !isSame else { return }
+    guard !isSame || new.isOnStandby != old.isOnStandby else { return }
     for key in catalog.servicesOfAllocation[new.id] { touchInstance(key, &change) }
   }
 

@@ -185,6 +185,7 @@ function commit(job, {Version}) {
 /** The fields to ignore when checking whether a version is a revert to an earlier one. */
 const BOOKKEEPING = [
   'Version', 'Stable', 'Status', 'StatusDescription', 'SubmitTime', 'SubmittedBy', 'NomadTokenID', 'VersionTag',
+  'Origin',
   'CreateIndex', 'ModifyIndex', 'JobModifyIndex',
 ];
 const contents = new WeakMap();

@@ -159,7 +159,7 @@ enum AllocationReads {
     let state = query.state
     let key = request.key(query)
     if let node = query.caller.node, !query.caller.may(.namespace([.readJob]), on: .init(namespace: key.namespace)) {
-      guard state.allocations(on: node).contains(where: { $0.jobKey == key && !$0.isTerminal }) else {
+      guard state.allocations(on: node).contains(where: { $0.jobKey == key && !$0.clientStatus.hasEnded }) else {
         throw RequestError.denied
       }
     }

@@ -54,9 +54,9 @@ enum DeploymentService {
       let versions = state.revertibleVersions(of: deployment)
       let cause = Deployment.FailureCode.markedByOperator.rawValue
       let action = DeploymentWatch.fail(cause, deployment, versions, isAllowed: state.isAllowedByNamespace)
-      guard case .fail(let text, let number) = action else { return }
+      guard case .fail(let text, _, _) = action else { return }
       change.update = DeploymentUpdate(deployment.id, .failed, text)
-      change.job = number.flatMap { number in versions.first { $0.version == number }?.automaticallyReverted }
+      change.job = action.revertedJob(after: deployment, among: versions)
       change.job?.submitTime = now
     }
   }

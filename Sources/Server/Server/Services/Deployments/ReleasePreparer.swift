@@ -105,9 +105,9 @@ struct ReleasePreparer {
     let action = DeploymentWatch.fail(
       "\(Deployment.FailureCode.preparation.rawValue): \(line)", deployment, versions,
       isAllowed: state.isAllowedByNamespace)
-    guard case .fail(let description, let version) = action else { return }
+    guard case .fail(let description, _, _) = action else { return }
     change.update = DeploymentUpdate(deployment.id, .failed, description)
-    change.job = versions.first { $0.version == version }?.automaticallyReverted
+    change.job = action.revertedJob(after: deployment, among: versions)
   }
 
   /// Writes the change together with an evaluation of the job.

@@ -102,6 +102,8 @@ struct CatalogProjection: Sendable {
     instance.registration = registration.withKnownFieldsOnly
     instance.host = host
     instance.isFailing = allocation?.failingChecks.contains { $0.serviceID == name.name } ?? false
+    // As for a failing instance, a job's own short name leads to it only if there is no other.
+    if allocation?.isOnStandby == true { instance.isFailing = true }
     if allocation?.clientStatus == .unknown { instance.host.isReachable = false }
     return instance
   }

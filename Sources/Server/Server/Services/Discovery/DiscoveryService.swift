@@ -70,6 +70,10 @@ struct DiscoveryService {
     var all = query.state.services(named: name)
     if request.isPassingOnly { all = all.filter { !isFailing($0) } }
     all = preferringReachable(all, isForDNS: request.isPassingOnly)
+    if request.isPassingOnly, all.count > 1 {
+      let passedOver = all.compactMap { $0.allocation.flatMap(query.state.allocation) }.passedOver
+      all.removeAll { $0.allocation.map(passedOver.contains) == true }
+    }
     let page = try Listing.services.page(all, query.options)
     var reply = EncodedFields(reply: .services, try choose(request.choice, from: page.records), .neverNil)
     reply.append("NextToken", page.next, .sparse)

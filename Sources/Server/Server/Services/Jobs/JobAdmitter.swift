@@ -41,12 +41,15 @@ struct JobAdmitter: Sendable {
   private let hasNetwork: Bool
   /// Whether a server of the region would ignore `GroupOrder` if it became the leader.
   private var hasServerWithoutOrder = false
+  /// Whether all servers of the region trim a job's history by `JobOrigin`.
+  private var marksScalings = true
   private let now: WallTime
   private var random: RandomSource
 
   init(_ core: borrowing ServerCore, _ effects: inout Effects) {
     self.init(core.replica.state, core.configuration, at: core.now.wall, seed: effects.random.next())
     hasServerWithoutOrder = !core.region.directory.allSupport(.orderedGroups)
+    marksScalings = core.region.directory.allSupport(.scalingHistory)
   }
 
   init(_ state: StateStore, _ configuration: ServerConfiguration, at now: WallTime, seed: UInt64) {
@@ -149,7 +152,7 @@ struct JobAdmitter: Sendable {
     let seesJob = submitter?.seesStoredJobs(in: request.key.namespace) ?? true
     if !refusals.isEmpty, !seesJob { refusals = ["version \(number) is no longer valid; read-job shows why"] }
     if !refusals.isEmpty { throw JobRejection(RequestError.list(refusals)) }
-    var draft = try draft(reverted, isCopy: true)
+    var draft = try draft(reverted, isCopy: true, origin: .revert)
     draft.gatewayEntries = GatewayEntries.bodies(of: reverted)
     if seesJob { draft.warnings = warnings }
     return .draft(draft)
@@ -169,7 +172,7 @@ struct JobAdmitter: Sendable {
     if count > Int64(state.job(request.key)?.specification.group(wanted.group)?.count ?? .max) {
       try checkLimits(of: scaled)
     }
-    return .draft(try draft(scaled, isCopy: true))
+    return .draft(try draft(scaled, isCopy: true, origin: marksScalings ? .scaling : nil))
   }
 
   mutating func restart(_ request: JobRequest<JobQuery>) throws(JobRejection) -> Result {
@@ -212,8 +215,11 @@ struct JobAdmitter: Sendable {
 
   /// Builds the job as the state would store it. `isCopy` marks a job derived from a stored version: it keeps that
   /// version's number for now, which tells the state store whose job file to attach.
-  private mutating func draft(_ definition: JobDefinition, isCopy: Bool = false) throws(JobRejection) -> JobDraft {
+  private mutating func draft(_ definition: JobDefinition, isCopy: Bool = false, origin: JobOrigin? = nil)
+    throws(JobRejection) -> JobDraft
+  {
     var definition = definition
+    definition.origin = origin
     let stored = state.job(definition.key)
     if let submitter { definition.author = submitter.author }
     if !definition.scalingPolicies.isEmpty {

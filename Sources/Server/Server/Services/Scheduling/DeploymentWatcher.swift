@@ -136,11 +136,11 @@ struct DeploymentWatcher {
       change.time = GoTime(now)
       change.evaluation = evaluation
       core.writeInternal(.deploymentPromotion, change, &effects)
-    case .fail(let description, let version):
+    case .fail(let description, _, _):
       var change = DeploymentChange(deployment.id)
       change.update = DeploymentUpdate(deployment.id, .failed, description)
       change.time = GoTime(now)
-      change.job = version.flatMap { number in versions.first { $0.version == number }?.automaticallyReverted }
+      change.job = action.revertedJob(after: deployment, among: versions)
       change.job?.submitTime = now
       change.evaluation = evaluation
       core.writeInternal(.deploymentStatus, change, &effects)
