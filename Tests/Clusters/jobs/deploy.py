@@ -348,7 +348,7 @@ def a_build_gets_its_secrets_and_its_base(site):
         path.write_text(text)
     site.run("cp -a root ../built/base && cd ../built && docker buildx version && nomad deploy")
     expect_in(site.run("nomad deploy ../built"), "nothing has changed")
-    seen = site.host.ask("docker run --rm --network none built-app:1 cat /seen")
+    seen = site.host.ask("nomad job exec built app cat /seen")
     expect(seen.strip(), "hunter2-n tcp://hunter2:1 hunter2 'l'shared")
     expect(sorted(group["Name"] for group in site.host.api("/v1/job/built")["TaskGroups"]), ["app", "base"])
 

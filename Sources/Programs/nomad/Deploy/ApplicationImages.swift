@@ -12,8 +12,19 @@ struct ImageBuild {
   /// False if it starts from an image of the same application, which `--pull` would look for in a registry.
   var mayPull = true
 
-  /// Builds the image. Returns its digest, and what is to be pushed unless the cluster has that build.
-  func run(as name: String, known: [ImageView], _ call: Invocation) throws -> (digest: String, saved: SavedImage?) {
+  /// A node's agent lets no job name an image that has only such tags, and no tenant one that has any.
+  private static let repository = "nomadd.invalid/build:"
+
+  /// The tags with which `arguments` begin.
+  var names: [String] {
+    stride(from: 1, to: arguments.count - 1, by: 2).prefix { arguments[$0] == "-t" }.map { arguments[$0 + 1] }
+  }
+
+  /// Builds the image. Returns its digest, and what is to be pushed unless the cluster has that build. This machine may
+  /// be a node, so the image gets its `names` only if it `isBase` for later builds.
+  func run(as name: String, in namespace: String, isBase: Bool, known: [ImageView], _ call: Invocation) throws
+    -> (digest: String, saved: SavedImage?)
+  {
     guard let engine = LocalEngine.installed(call).first else {
       throw ClientError(
         text: "\(image) has to be built, which needs docker or podman; install one, or build on a host: "
@@ -22,11 +33,15 @@ struct ImageBuild {
     call.console.print("==> Building \(image)")
     // A deploy from another checkout may move the image's tag meanwhile. And what a build prints depends on the engine
     // and its image store, and need not name an image. So the build also gets a tag that nobody else uses.
-    let tag = "nomadd-build:" + randomBytes(8).hexadecimal
-    let words = [engine.program, "build", "-t", tag] + (call.flags.bool(.pull) && mayPull ? ["--pull"] : [])
+    let tag = Self.repository + randomBytes(8).hexadecimal
+    // This one stays, so that the next build finds its layers.
+    let lasting = Self.repository + ApplicationSecrets.hash(namespace + "/" + name).prefix(32)
+    let words =
+      [engine.program, "build", "-t", tag, "-t", lasting] + (call.flags.bool(.pull) && mayPull ? ["--pull"] : [])
     // A quiet build prints all of its output if it fails.
     let start = call.flags.bool(.verbose) ? ["sh", "-c", "exec \"$@\" >&2", "sh"] + words : words + ["--quiet"]
-    let isBuilt = try call.capture(start + arguments.dropFirst(), adding: environment).code == 0
+    let rest = arguments.dropFirst(isBase ? 1 : 1 + 2 * names.count)
+    let isBuilt = try call.capture(start + rest, adding: environment).code == 0
     // A build can fail, or be interrupted, after it has set the tag.
     defer { engine.remove(tag: tag, mayBeMissing: !isBuilt) }
     try ChildProgram.requireNoInterruption()
@@ -103,8 +118,12 @@ struct ApplicationImages {
 
   /// Runs the builds on this machine. That changes nothing in the cluster.
   mutating func build(versions: [JobView], _ call: Invocation) throws {
-    for (name, build) in unbuilt {
-      let (digest, saved) = try build.run(as: name, known: pushed, call)
+    var bases: Set<String> = []
+    defer { for image in bases.sorted() { LocalEngine.installed(call).first?.remove(tag: image, mayBeMissing: true) } }
+    for (position, (name, build)) in unbuilt.enumerated() {
+      let isBase = unbuilt[(position + 1)...].contains { !$0.build.mayPull }
+      let (digest, saved) = try build.run(as: name, in: client.namespace, isBase: isBase, known: pushed, call)
+      if isBase { bases.formUnion(build.names) }
       if let saved { unpushed.append(saved) }
       changes.removeAll { $0.name == name }
       let text = ImageReference(namespace: client.namespace, name: name, digest: digest).text
