@@ -25,11 +25,15 @@ package struct ImageUpdate {
     var settings = try client.read(IngressClient.Path.settings)
     let given = settings.items["options", default: ""].split(separator: " ").map(String.init)
     let former = stored.image(ofTask: job.container)
-    if chosen == nil, given.contains(flag), former != job.defaultImage {
+    let keepsChoice = chosen == nil && given.contains(flag) && ImagePin.name(of: former) != job.defaultImage
+    let wanted = keepsChoice ? former : chosen ?? job.defaultImage
+    var image = ImagePin.pinned(wanted, client, call)
+    // A registry that does not answer must not take a pin away.
+    if former.hasPrefix(image + "@") { image = former }
+    if keepsChoice, image == former {
       call.printResult("The job \(job.rawValue) keeps \(former), which you chose. Name another with \(flag).")
       return true
     }
-    let image = chosen ?? job.defaultImage
     if image != former {
       let source = try client.find(path + "/submission", [("version", "\(stored.version)")], as: SubmissionView.self)
       guard let file = source?.source, let changed = IngressJob.replacing(former, with: image, in: file) else {
@@ -49,7 +53,7 @@ package struct ImageUpdate {
       }
     }
     // A later `init` must not undo the choice by leaving the flag out.
-    if given.contains(flag) != (image != job.defaultImage) {
+    if given.contains(flag) != (wanted != job.defaultImage) {
       let names = given.contains(flag) ? given.filter { $0 != flag } : given + [flag]
       settings.items["options"] = names.isEmpty ? nil : names.joined(separator: " ")
       try client.write(settings.items, to: IngressClient.Path.settings, at: settings.index)

@@ -52,10 +52,19 @@ package struct IngressInstaller {
     // The proxies start first, because the CA may send the first challenge to any of them.
     for job in IngressJob.allCases {
       let isKept = customized.contains(job)
-      let evaluation = isKept ? nil : try job.register(job.file(options), client, call)
+      let evaluation = isKept ? nil : try job.register(job.file(pinned(for: job)), client, call)
       call.printResult("==> Waiting for the job \(job.rawValue)" + (isKept ? ", which keeps your changes" : ""))
       try job.wait(after: evaluation, until: deadline, client, call)
     }
+  }
+
+  /// The options with the digest of the job's image. One that runs is kept, so that a further domain restarts nothing.
+  private func pinned(for job: IngressJob) throws -> IngressOptions {
+    let stored = try client.find("/v1/job/" + job.rawValue, as: JobView.self)?.image(ofTask: job.container) ?? ""
+    let wanted = options[image: job]
+    var pinned = options
+    pinned[image: job] = stored.hasPrefix(wanted + "@") ? stored : ImagePin.pinned(wanted, client, call)
+    return pinned
   }
 
   /// Throws if the run would take over the operator's namespace, or take a site offline.
@@ -128,7 +137,11 @@ package struct IngressInstaller {
     }
     let source = try file(ofVersion: stored.version) ?? ""
     if IngressJob.isUnchanged(source) { return false }
-    guard source.hasPrefix(job.file(options).prefix { $0 != "\n" }) else {
+    // The file may be one of `-print`, which asks for no digest, or one that `init` has stored.
+    var pinned = options
+    let image = stored.image(ofTask: job.container)
+    if image.hasPrefix(options[image: job] + "@") { pinned[image: job] = image }
+    guard [options, pinned].contains(where: { source.hasPrefix(job.file($0).prefix { $0 != "\n" }) }) else {
       throw IngressProblem(
         "The job \(name) was changed by hand, and these options would replace it.",
         remedy: "Run the output of -print \(name) with your changes first, or add -force.")

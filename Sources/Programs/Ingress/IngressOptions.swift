@@ -15,6 +15,11 @@ package struct IngressOptions {
 
   package init(_ settings: IngressSettings) { self.settings = settings }
 
+  subscript(image job: IngressJob) -> String {
+    get { job == .ingress ? traefikImage : legoImage }
+    set { if job == .ingress { traefikImage = newValue } else { legoImage = newValue } }
+  }
+
   /// The directory in which lego looks for the accounts at this ACME server.
   var accountDirectory: String {
     String(settings.acmeServer.trimmingPrefix("https://").prefix { $0 != "/" }).replacing(":", with: "_")
