@@ -79,7 +79,12 @@ public struct APIMachine: Sendable {
   /// Returns false if the token is not resolved yet.
   private func isAllowed(_ route: Route, _ request: HTTPRequest, _ sender: Sender) throws(APIFailure) -> Bool {
     var permission = route.responder.permission
-    if let stricter = route.internetPermission, settings.isFromInternet(request, sender) { permission = stricter }
+    // The metrics name the jobs of all namespaces, which a task outside the operator's own must not learn.
+    var isStranger = sender.isTask
+    if case .workload(let task)? = sender.caller?.identity, task.namespace == "default" { isStranger = false }
+    if let stricter = route.internetPermission, isStranger || settings.isFromInternet(request, sender) {
+      permission = stricter
+    }
     guard settings.hasACLs, permission != .anyone else { return true }
     if route.isOpenLocallyWithoutLeader, sender.isLeaderless, settings.isLocalAddress(request.remote.host) {
       return true

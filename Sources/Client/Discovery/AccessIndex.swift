@@ -4,6 +4,8 @@ import Workload
 public struct AccessIndex: Sendable {
   /// Whether the region separates its jobs.
   public private(set) var isClosed = false
+  /// `NetworkPolicy.tenants`.
+  public private(set) var tenants: Set<String> = []
   /// A job that is missing is closed, and has no privileges.
   public private(set) var jobs: [JobKey: JobAccess] = [:]
   /// By their IDs. Those without an address or a port are missing.
@@ -17,6 +19,7 @@ public struct AccessIndex: Sendable {
   public mutating func replace(_ old: CatalogShard, with new: CatalogShard) {
     if old.policies != new.policies {
       isClosed = new.policies.contains(where: \.isClosed)
+      tenants = Set(new.policies.flatMap(\.tenants))
       revision += 1
     }
     if old.jobs != new.jobs {

@@ -114,6 +114,7 @@ extension CatalogView {
       found = agents(named: service, for: caller).map(Target.init)
     } else {
       found = replica.targets(of: service, coveredBy: name)
+      hideFromTenant(at: caller, service, &found)
     }
     if case .service(_, let tag?) = name.subject { found.removeAll { target in !target.tags.contains(tag) } }
     // While a job's own database is down, no answer is better than the database of another job.
@@ -133,6 +134,18 @@ extension CatalogView {
     found.prefer { target in !privateNames.unreached.contains(target.node.id) }
     found.prefer(\.node.isReachable)
     return found
+  }
+
+  /// A tenant's task learns of a service in another namespace only if it may connect to it.
+  private func hideFromTenant(at caller: IPAddress, _ service: String, _ found: inout [Target]) {
+    let access = replica.access
+    guard !access.tenants.isEmpty, let owner = privateNames.caller(at: caller)?.owner,
+      access.tenants.contains(owner.namespace), access.jobs[owner]?.has(.jobs) != true
+    else { return }
+    found.removeAll {
+      $0.namespace != owner.namespace
+        && access.jobs[JobKey(namespace: $0.namespace, id: $0.jobID)]?.admits(owner, to: service) != true
+    }
   }
 
   private func addServiceRecords(_ targets: [Target], in domain: DNSName.Domain, to response: inout DNSResponse) {

@@ -57,6 +57,7 @@ public struct ServiceDirectory: Record, Hashable, Sendable {
 
   /// Whether the region separates its jobs.
   public private(set) var isClosed = false
+  private(set) var tenants: [String] = []
   private(set) var jobs: [JobAccess] = []
   private(set) var allocations: [AllocationAddresses] = []
   private(set) var hosts: [CatalogShard.Host] = []
@@ -79,6 +80,7 @@ public struct ServiceDirectory: Record, Hashable, Sendable {
     field("Resting", &resting)
     field("Servers", &servers)
     field("Services", &services)
+    field("Tenants", &tenants, .omitEmpty)
   }
 
   /// Takes the whole catalog, and returns the addresses of the allocations that have ended or were lost since the last.
@@ -86,6 +88,7 @@ public struct ServiceDirectory: Record, Hashable, Sendable {
   public mutating func follow(_ shards: [CatalogShard], servers: [IPAddress], pool: ServicePool?) -> Set<String> {
     let former = allocations.flatMap(\.addresses)
     isClosed = shards.contains { $0.policies.contains(where: \.isClosed) }
+    tenants = shards.flatMap(\.policies).flatMap(\.tenants)
     jobs = shards.flatMap(\.jobs)
     allocations = shards.flatMap(\.allocations)
     hosts = shards.flatMap(\.hosts)

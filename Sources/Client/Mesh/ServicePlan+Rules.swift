@@ -26,19 +26,30 @@ extension ServicePlan {
     var sets: [ElementSet] = []
     let translation = pool.map { self.translation(in: $0, &sets) } ?? ""
     let separation = input.directory.isClosed ? self.separation(&sets) : ""
-    return ServiceRules(chains: refuse + Self.downloads + translation + separation, sets: sets)
+    return ServiceRules(chains: refuse + translation + separation + downloads, sets: sets)
   }
 
   /// The kernel sees where a download really goes, after any redirect, submodule or change of a name's address.
-  private static var downloads: String {
-    let barred = "meta skgid \(MetadataService.barredGroup) tcp dport != 53"
-    return chain(
-      "downloads",
-      [
-        "type filter hook output priority -150",
-        "\(barred) ip daddr \(list(MetadataService.ipv4)) reject with tcp reset",
-        "\(barred) ip6 daddr \(list(MetadataService.ipv6)) reject with tcp reset",
-      ])
+  /// It does not know the job, so a tenant's download reaches only what the tasks of all jobs do.
+  private var downloads: String {
+    func without(_ privilege: NetworkPrivilege, _ target: String) -> String {
+      let groups = Self.list(Reach.downloadGroups(without: privilege).map(String.init))
+      return "meta skgid \(groups) tcp dport != 53 \(target) reject with tcp reset"
+    }
+    var rules = [
+      "type filter hook output priority -150", without(.metadata, "ip daddr \(Self.list(MetadataService.ipv4))"),
+      without(.metadata, "ip6 daddr \(Self.list(MetadataService.ipv6))"),
+    ]
+    guard input.directory.isClosed else { return Self.chain("downloads", rules) }
+    rules += [
+      without(.jobs, "ip daddr \(input.network)"), "ip daddr \(input.network) accept",
+      "ip daddr . tcp dport @public_ports accept", without(.hosts, "ip daddr @hosts"),
+      without(.hosts, "oifname \"lo\""),
+      // Tasks have no IPv6, and the hosts' addresses there are not known.
+      without(.hosts, "meta nfproto ipv6"),
+    ]
+    rules += ["docker", "br-", "podman", "cni"].map { without(.hosts, "oifname \"\($0)*\"") }
+    return Self.chain("downloads", rules)
   }
 
   /// The map `targetN` has the Nth instance of each service. Its rule takes one in N connections, and is passed over

@@ -1,6 +1,7 @@
 import Base
 import Client
 import Glibc
+import Mesh
 import Reactor
 import Workload
 
@@ -49,7 +50,9 @@ final class HookRunner {
     switch hook {
     case .download(let artifact):
       var request = FetchRequest(id, artifact, settings)
-      request.barsMetadata = privateNetwork?.barsMetadata(to: artifact.job) == true
+      if let (reach, isTenant) = privateNetwork?.downloadRights(of: artifact.job) {
+        (request.group, request.isForTenant) = (reach.downloadGroup, isTenant)
+      }
       queue.append(request)
     case .fetchDisk(let url, let token, let nodeKey, let tasks):
       var request = FetchRequest(id, Artifact(source: url, destination: ""), settings)

@@ -143,6 +143,7 @@ public final class TaskRunner {
     images = ImageStore(settings, on: loop)
     privateNetwork = try PrivateNetworkShell(settings, on: loop)
     hooks.privateNetwork = privateNetwork
+    images.privateNetwork = privateNetwork
     usage.report = report
     privateNetwork?.directLinks = images.blobs.links
     privateNetwork?.tasks = { [unowned self] in tasks.mapValues(\.processes) }
@@ -291,7 +292,7 @@ public final class TaskRunner {
       completion($0)
     }
     checks[checkCount] = check
-    check.barsMetadata = { [privateNetwork] in privateNetwork?.barsMetadata(to: request.job) == true }
+    check.lack = { [privateNetwork] in privateNetwork?.lack(of: request.job, toCheck: $0) }
     check.begin(in: tasks[id], lookups: checkLookups)
   }
 

@@ -73,7 +73,8 @@ public struct Caller: Sendable {
     case .ownNode: identity == .unchecked || node != nil && node == target.node
     case .signedIdentity:
       switch identity {
-      case .unchecked, .workload, .node(_, isSigned: true): true
+      case .unchecked, .node(_, isSigned: true): true
+      case .workload(let task): !rights.isTenant || task.namespace == target.namespace
       case .anonymous, .token, .node, .introduction: false
       }
     case .allNamespaces: target.namespace == "*"

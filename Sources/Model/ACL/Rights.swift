@@ -13,6 +13,8 @@ public struct Rights: Sendable {
   private let tables: [Tables]
   /// Whether this is a management token, which some operations demand.
   public let isManagement: Bool
+  /// Whether the caller is a tenant, or a tenant's task, who learns nothing of other namespaces by implied rights.
+  public var isTenant = false
   private let task: TaskScope?
 
   private final class Tables: Sendable {
@@ -81,6 +83,15 @@ public struct Rights: Sendable {
 
   /// Whether the caller may know of `namespace`: something is granted there.
   public func allowsSeeing(namespace: String) -> Bool { allows(anyOf: Self.anyCapability, in: namespace) }
+
+  /// Whether the caller may know of all namespaces. No rule but `*` matches the name that is tried.
+  public var seesAllNamespaces: Bool { allowsSeeing(namespace: ".") }
+
+  /// Whether the caller may submit jobs in `namespace`, and not in all.
+  public func makesTenant(of namespace: String) -> Bool {
+    let running: CapabilitySet<NamespaceCapability> = [.submitJob, .registerJob]
+    return allows(anyOf: running, in: namespace) && !allows(anyOf: running, in: ".")
+  }
 
   private static let anyCapability = CapabilitySet<NamespaceCapability>.all
 

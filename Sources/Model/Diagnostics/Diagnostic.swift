@@ -37,6 +37,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case memoryFull = "node-memory-full"
     case networkBroken = "node-network-broken"
     case connectionRefused = "connection-refused"
+    case notSeparated = "not-separated"
     case backupFailing = "backup-failing"
     case backupOld = "backup-old"
     case serviceUnhealthy = "service-unhealthy"

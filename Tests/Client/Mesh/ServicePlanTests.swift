@@ -62,6 +62,40 @@ private struct Region {
 }
 
 @Suite struct ServicePlanTests {
+  @Test func `a host connects for a tenant only to its own job, and to what the operator has opened`() throws {
+    var region = try Region()
+    let job = JobKey(namespace: "acme", id: "app")
+    var policy = NetworkPolicy()
+    (policy.isClosed, policy.tenants) = (true, ["acme"])
+    region.shard.policies = [policy]
+    region.run("web", of: job, at: "10.92.1.2", on: 0)
+    region.run("db", at: "10.92.1.3", on: 0)
+    let node = "\(region.input.subnet.node)"
+    region.shard.allocations[0].ports = [25000, 9100].map { AllocatedPort("", value: $0, to: 80, hostIP: node) }
+    region.shard.allocations[0].idlePorts = [9100]
+    region.follow()
+    let (directory, network) = (region.input.directory, region.input.network)
+    let needs: [String: NetworkPrivilege?] = [
+      "10.92.1.2:1": nil, "\(node):25000": nil, "\(node):9100": .jobs, "\(node):22": .jobs, "10.92.1.3:80": .jobs,
+      "127.0.0.1:80": .hosts, "192.0.2.1:80": .hosts, "[::1]:80": .hosts, "169.254.169.254:80": .metadata,
+    ]
+    for (text, need) in needs {
+      let target = try #require(SocketAddress(text))
+      #expect(directory.lack(of: job, toCheck: target, in: network, tasks: []) == need, "\(text)")
+      let own = directory.lack(of: JobKey(id: "shop"), toCheck: target, in: network, tasks: [])
+      #expect(own == (need == .metadata ? need : nil), "\(text)")
+    }
+    let registries = ["127.0.0.2", "192.0.2.2", "10.92.1.3", "198.51.100.1"].compactMap { IPAddress($0) }
+    #expect(registries.map { directory.lack(of: job, toPullFrom: $0, in: network) } == [.hosts, .hosts, .jobs, nil])
+  }
+
+  @Test(arguments: 0..<8) func `the group of a download bars exactly what its job lacks`(choice: Int) {
+    let all: [NetworkPrivilege] = [.metadata, .hosts, .jobs]
+    let allowed = Set(all.indices.filter { choice >> $0 & 1 == 1 }.map { all[$0] })
+    let group = Reach(allowed: allowed, isTenant: true).downloadGroup ?? 0
+    #expect(Set(all.filter { !Reach.downloadGroups(without: $0).contains(group) }) == allowed)
+  }
+
   @Test func `a far instance gets new connections only if no near one is as healthy, and keeps its own`() throws {
     var region = try Region()
     region.run("web", at: "10.92.3.2", on: 1)

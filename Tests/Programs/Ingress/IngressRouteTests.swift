@@ -69,6 +69,29 @@ import Testing
     #expect(refusals(table) == 1)
   }
 
+  @Test func `a tenant's route leads only where the servers allow, and so does all else that a proxy dials`() {
+    func routes(allPorts: Bool = false, _ tags: String...) -> NamespaceRoutes {
+      var object = instance(rule).json.object ?? [:]
+      object["Tags"] = .array((["enable=true", rule] + tags).map { .string("traefik." + $0) })
+      object["Limits"] = ["AllPorts": .bool(allPorts), "Ports": [80]]
+      return NamespaceRoutes([ServiceRegistrationView(json: .object(object))], settings)
+    }
+    let balancer = "http.services.s.loadbalancer."
+    #expect(refusals(routes()) == 0)
+    for option in ["server.port", "healthcheck.port"] {
+      #expect(refusals(routes(balancer + option + "=80")) == 0)
+      #expect(refusals(routes(balancer + option + "=8000")) == 1)
+      #expect(refusals(routes(allPorts: true, balancer + option + "=8000")) == 0)
+    }
+    let auth = ["http.routers.web.middlewares=m", "http.middlewares.m.forwardAuth.address=http://a"]
+    #expect(refusals(routes(allPorts: true, auth[0], auth[1])) == 1)
+    #expect(refusals(NamespaceRoutes([instance(rule, auth[0], auth[1])], settings)) == 0)
+    for option in ["path=/", "followRedirects=true"] {
+      let tags = routes(balancer + "healthcheck." + option).backends.flatMap(\.tags).map(TraefikTags.split)
+      #expect(tags.filter { $0.key.hasSuffix(".followredirects") }.map(\.value) == ["false"])
+    }
+  }
+
   @Test func `a path outranks its site, however many names that has`() {
     let site = rule + " || Host(`www.shop.example.com`) || Host(`store.example.com`)"
     let path = "http.routers.api.rule=Host(`shop.example.com`) && Path(`/a`)"

@@ -3,7 +3,6 @@ import Client
 import Crypto
 import GRPC
 import HTTP
-import Mesh
 import Reactor
 import Workload
 
@@ -21,8 +20,8 @@ final class CheckContexts {
 
 /// Runs one check once.
 final class CheckProbe {
-  /// Asked only if the check leads to the metadata service.
-  var barsMetadata: () -> Bool = { false }
+  /// Returns the privilege that the job lacks for an address. It is asked about each one that is dialled.
+  var lack: (SocketAddress) -> NetworkPrivilege? = { _ in nil }
   private let request: CheckRequest
   private let loop: Loop
   private var completion: ((CheckOutcome) -> Void)?
@@ -85,9 +84,9 @@ final class CheckProbe {
 
   private func connect(to host: IPAddress) {
     guard completion != nil else { return }
-    if MetadataService.contains(host), barsMetadata() {
+    if let privilege = lack(SocketAddress(host, port: request.port)) {
       if let next = otherHosts.popFirst() { return connect(to: next) }
-      return end("the metadata service is closed to this job; the operator can open it with 'nomad network allow'")
+      return end(Self.closed("that address", without: privilege))
     }
     let connection = PipeEndpoint(on: loop, isTCP: true) {
       self.received($0)
@@ -98,6 +97,11 @@ final class CheckProbe {
     }
     self.connection = connection
     connection.connect(to: SocketAddress(host, port: request.port)) { self.sendRequest() }
+  }
+
+  /// Says why nothing connects to `target` for a job.
+  static func closed(_ target: String, without privilege: NetworkPrivilege) -> String {
+    "\(target) is closed to this job; the operator can open it with 'nomad network allow JOB \(privilege.rawValue)'"
   }
 
   private func sendRequest() {

@@ -421,8 +421,9 @@ final class DockerTask: DriverTask {
     cancelImage.take()?()
     let reserved = images.takeReservation(of: specification)
     cancelImage = images.tasks.start { [self] in
-      try await images.provide(config, pushed: specification.pushedImage, reserved: reserved, in: directory) {
-        [self] text in
+      try await images.provide(
+        config, for: specification.identity.owner, pushed: specification.pushedImage, reserved: reserved, in: directory
+      ) { [self] text in
         if machine.isPreparing { report(.message(text, details: ["image": config.image])) }
       }
     } completion: { [self] result in

@@ -34,7 +34,7 @@ public final class ImagePrefetcher {
   public func fetch(_ request: ImageFetch, completion: @escaping Completion) {
     serve(request, completion) { [self] image in
       do {
-        let local = try await provide(image, in: request.job.namespace)
+        let local = try await provide(image, for: request.job)
         let task = ImageReservations.Key(job: request.job, group: image.group, task: image.task)
         images.garbageCollector.images.reservations.add(
           local.id, for: task, jobIndex: request.jobIndex, starts: image.instances, at: images.tasks.loop.now)
@@ -47,14 +47,16 @@ public final class ImagePrefetcher {
 
   /// Serves `NodeCall.resolveImage`.
   public func resolve(_ request: ImageFetch, completion: @escaping Completion) {
-    serve(request, completion) { [images] in ImageFetchProgress(digest: try await images.digest(of: Self.config($0))) }
+    serve(request, completion) { [images] in
+      ImageFetchProgress(digest: try await images.digest(of: Self.config($0), for: request.job))
+    }
   }
 
-  private func provide(_ image: TaskImage, in namespace: String) async throws -> ImageStore.LocalImage {
-    let pushed = ImageReference(namespace: namespace, name: image.image, digest: image.pushedDigest)
+  private func provide(_ image: TaskImage, for job: JobKey) async throws -> ImageStore.LocalImage {
+    let pushed = ImageReference(namespace: job.namespace, name: image.image, digest: image.pushedDigest)
     let config = try Self.config(image)
     let attempt = { [images] in
-      try await images.provide(config, pushed: pushed.digest.isEmpty ? nil : pushed, in: nil) { _ in }
+      try await images.provide(config, for: job, pushed: pushed.digest.isEmpty ? nil : pushed, in: nil) { _ in }
     }
     let loop = images.tasks.loop
     do { return try await attempt() } catch let failure as TaskFailure where !failure.isFinal {

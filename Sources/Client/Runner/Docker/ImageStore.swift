@@ -20,6 +20,8 @@ final class ImageStore {
     var volumes: [String] = []
     /// Whether the engine has the image only because it was pushed to the cluster.
     var isPushed = false
+    /// `ImageOwners.isPrivate`, which holds whatever other tags the image has.
+    var isPrivate = false
     /// The engine that has the image.
     let engine: EngineProfile
 
@@ -34,6 +36,11 @@ final class ImageStore {
   let tasks: LoopTasks
   let garbageCollector: DockerGarbageCollector
   let blobs: BlobStore
+  /// Knows the tenants.
+  weak var privateNetwork: PrivateNetworkShell?
+  private var owners: ImageOwners
+  private let ownersFile: CollectorFile
+  private let lookups: CheckLookups
   /// The IDs of the pushed images that were loaded, by tag. With the containerd store they are not the digests.
   private var loadedIDs: [String: String] = [:]
   private let settings: DockerSettings
@@ -43,8 +50,6 @@ final class ImageStore {
   private let locks: ImageLocks
   private var repackCount = 0
 
-  /// No registry has this name, so the tag of a pushed image replaces no other.
-  private static let pushedPrefix = "nomadd.invalid/"
   private static let ignoredLoad = "Ignored in config: load (the node has the image; force_pull loads it anyway)"
 
   init(_ settings: RunnerSettings, on loop: Loop) {
@@ -56,19 +61,48 @@ final class ImageStore {
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     garbageCollector = DockerGarbageCollector(settings, locks: locks, tasks)
     pulls = ImagePull(engine, tasks)
+    ownersFile = CollectorFile(path: settings.records + "/image-owners")
+    owners = ImageOwners(lines: ownersFile.read())
+    lookups = CheckLookups { name, completion in loop.resolve(name, completion: completion) }
   }
 
   /// `emitEvent` receives messages for task events. Throws a `TaskFailure`, unless it is cancelled. There is no
-  /// pull if the name still stands for the ID `reserved`. Without a directory, no archive is loaded.
+  /// pull if the name still stands for the ID `reserved`. Without a directory, no archive is loaded. `job` is an
+  /// `accessKey`.
   func provide(
-    _ config: DockerConfig, pushed: ImageReference? = nil, reserved: String? = nil, in directory: TaskDirectory?,
-    emitEvent: @escaping (String) -> Void
+    _ config: DockerConfig, for job: JobKey, pushed: ImageReference? = nil, reserved: String? = nil,
+    in directory: TaskDirectory?, emitEvent: @escaping (String) -> Void
   ) async throws -> LocalImage {
     if let pushed { return try await locks.fetching(Self.tag(of: pushed)) { try await fetch(pushed, emitEvent) } }
-    let image = try await locks.fetching(config.image) { try await fetch(config, reserved, in: directory, emitEvent) }
-    guard image.isPushed else { return image }
+    try await checkRegistry(of: config, for: job)
+    let image = try await locks.fetching(config.image) {
+      try await fetch(config, for: job.namespace, reserved, in: directory, emitEvent)
+    }
+    let isForeign = isTenant(job.namespace) && (image.isPrivate || ImageOwners.isID(config.image, of: image.id))
+    guard image.isPushed || isForeign else { return image }
     let text = "\(config.image) is a pushed image, which jobs of its namespace use by its name; see 'nomad image list'"
     throw TaskFailure(.driver, text)
+  }
+
+  private func isTenant(_ namespace: String) -> Bool { privateNetwork?.isTenant(namespace) == true }
+
+  /// The engine pulls from the host's network. It looks the name up again, but wants a valid certificate everywhere
+  /// except on loopback.
+  private func checkRegistry(of config: DockerConfig, for job: JobKey) async throws {
+    let registry = DockerImage(config.image).repository.prefix { $0 != "/" }
+    guard isTenant(job.namespace), registry != "docker.io" else { return }
+    let host = registry.hasPrefix("[") ? registry.dropFirst().prefix { $0 != "]" } : registry.prefix { $0 != ":" }
+    let found: Result<[IPAddress], ResolveError> = try await callback { lookups.resolve(String(host), completion: $0) }
+    // A name that has no address now may still have its image in the engine.
+    for address in (try? found.get()) ?? [] {
+      guard let privilege = privateNetwork?.lack(of: job, toPullFrom: address) else { continue }
+      throw TaskFailure(.driver, CheckProbe.closed("the registry \(registry)", without: privilege))
+    }
+  }
+
+  private func record(_ image: LocalImage, of config: DockerConfig, for namespace: String) {
+    guard owners.record(image.id, for: namespace, withLogin: !config.password.isEmpty) else { return }
+    ownersFile.write(owners.lines.map { $0.joined(separator: " ") })
   }
 
   /// The ID of the image that was fetched ahead of the task's first start; nil if there is none.
@@ -80,7 +114,8 @@ final class ImageStore {
   }
 
   /// The digest that the image's name stands for in its registry. It is empty if only the engine has the image.
-  func digest(of config: DockerConfig) async throws -> String {
+  func digest(of config: DockerConfig, for job: JobKey) async throws -> String {
+    try await checkRegistry(of: config, for: job)
     let image = DockerImage(config.image)
     let headers = try await findLogin(for: image, config, settings).headers
     let path = "/distribution/\(image.name)/json"
@@ -91,7 +126,7 @@ final class ImageStore {
     // Podman has no such endpoint, and a pull also says best what is wrong with a name.
     var config = config
     config.flags.insert("force_pull")
-    do { _ = try await provide(config, in: nil) { _ in } } catch let failure as TaskFailure {
+    do { _ = try await provide(config, for: job, in: nil) { _ in } } catch let failure as TaskFailure {
       // An image that has come from the registry may be out of date, which must not pass for the newest.
       guard try await digests(of: image)?.isEmpty == true else { throw failure }
     }
@@ -108,7 +143,7 @@ final class ImageStore {
 
   private static func tag(of image: ImageReference) -> String {
     let name = String(image.name.lowercased().prefix { $0 != ":" }.filter { $0.isLetter || $0.isNumber }.suffix(64))
-    return "\(pushedPrefix)\(name.isEmpty ? "image" : name):\(image.digest)"
+    return "\(ImageOwners.privatePrefix)\(name.isEmpty ? "image" : name):\(image.digest)"
   }
 
   /// The tag proves nothing, because any job's archive can take it. An unreadable image is loaded anew.
@@ -145,10 +180,9 @@ final class ImageStore {
   }
 
   private func fetch(
-    _ config: DockerConfig, _ reserved: String?, in directory: TaskDirectory?, _ emitEvent: @escaping (String) -> Void
-  )
-    async throws -> LocalImage
-  {
+    _ config: DockerConfig, for namespace: String, _ reserved: String?, in directory: TaskDirectory?,
+    _ emitEvent: @escaping (String) -> Void
+  ) async throws -> LocalImage {
     if let directory, !config.hostArchive.isEmpty {
       return try await locks.turns.run { try await self.load(config.hostArchive, directory)[0] }
     }
@@ -161,8 +195,19 @@ final class ImageStore {
       return true
     }
     let local = try await inspect(image)
-    if let local, local.id == reserved || isUsable(local) { return local }
-    guard let directory, !archive.isEmpty else { return try await pull(image, config, replacing: local, emitEvent) }
+    if let local, isTenant(namespace), archive.isEmpty, owners.needsPull(of: local.id, for: namespace) {
+      var config = config
+      config.flags.insert("force_pull")
+      return try await pull(image, config, for: namespace, replacing: local, emitEvent)
+    }
+    if let local, local.id == reserved || isUsable(local) {
+      // The operator's login may have pulled it before images had owners.
+      if !isTenant(namespace) { record(local, of: config, for: namespace) }
+      return local
+    }
+    guard let directory, !archive.isEmpty else {
+      return try await pull(image, config, for: namespace, replacing: local, emitEvent)
+    }
     // The engine reports only the name of a loaded image, and any other archive may take that name. So no load begins
     // before the previous one has its image's ID.
     return try await locks.turns.run { [self] in
@@ -187,17 +232,19 @@ final class ImageStore {
     guard let id = result.json?["Id"]?.string else { return nil }
     garbageCollector.images.recordUse(of: id)
     let config = result.json?["Config"]
-    let tags = result.json?["RepoTags"]?.array ?? []
+    let tags = result.json?["RepoTags"]?.array?.compactMap(\.string) ?? []
+    let digests = result.json?["RepoDigests"]?.array?.compactMap(\.string) ?? []
     return LocalImage(
       id: id, user: config?["User"]?.string ?? "", entrypoint: config?["Entrypoint"]?.array ?? [],
       command: config?["Cmd"]?.array ?? [], healthCheck: config?["Healthcheck"]?["Test"]?.array ?? [],
       volumes: config?["Volumes"]?.object?.members.map(\.name) ?? [],
-      isPushed: !tags.isEmpty && tags.allSatisfy { $0.string?.hasPrefix(Self.pushedPrefix) == true },
-      engine: result.engine ?? .docker)
+      isPushed: !tags.isEmpty && tags.allSatisfy { $0.hasPrefix(ImageOwners.privatePrefix) },
+      isPrivate: ImageOwners.isPrivate(id: id, tags: tags, digests: digests), engine: result.engine ?? .docker)
   }
 
   private func pull(
-    _ image: DockerImage, _ config: DockerConfig, replacing local: LocalImage?, _ emitEvent: @escaping (String) -> Void
+    _ image: DockerImage, _ config: DockerConfig, for namespace: String, replacing local: LocalImage?,
+    _ emitEvent: @escaping (String) -> Void
   ) async throws -> LocalImage {
     let settings = settings.applying(to: config.driver)
     let key = try await ImagePull.Key(config, findLogin(for: image, config, settings), settings)
@@ -215,6 +262,7 @@ final class ImageStore {
     }
     // An unreachable registry must not prevent using a local image, unless the job has asked for a fresh one.
     if let error { emitEvent("Image could not be updated; using the local one: \(error)") }
+    if error == nil { record(fresh, of: config, for: namespace) }
     if fresh.id != local?.id { garbageCollector.images.adopt(image: fresh.id, named: image.name) }
     return fresh
   }

@@ -18,8 +18,10 @@ struct FetchRequest {
   var nodeKey = ""
   /// Whether the source is the path of an `ImageArchive`.
   var isImageArchive = false
-  /// Whether the download must not reach the metadata service.
-  var barsMetadata = false
+  /// `Reach.downloadGroup`.
+  var group: UInt32?
+  /// Whether the download must do without the logins and keys of the agent's user.
+  var isForTenant = false
 
   static let variable = "NOMADD_FETCH"
 
@@ -51,7 +53,8 @@ struct FetchRequest {
     credentials = NodeCredentials(json["credentials"])
     nodeKey = text("nodeKey")
     isImageArchive = json["image"]?.bool == true
-    barsMetadata = json["barsMetadata"]?.bool == true
+    group = json["group"]?.integer.flatMap { UInt32(exactly: $0) }
+    isForTenant = json["tenant"]?.bool == true
   }
 
   /// The command that carries out this request.
@@ -74,7 +77,8 @@ struct FetchRequest {
       "insecure": .bool(artifact.isInsecure), "downloadBytes": .integer(limits.downloadBytesMax),
       "unpackedBytes": .integer(limits.unpackedBytesMax), "unpackedFiles": .integer(limits.unpackedFilesMax),
       "disk": .array(diskTasks.map(JSONValue.string)), "credentials": credentials?.json ?? .null,
-      "nodeKey": .string(nodeKey), "image": .bool(isImageArchive), "barsMetadata": .bool(barsMetadata),
+      "nodeKey": .string(nodeKey), "image": .bool(isImageArchive), "tenant": .bool(isForTenant),
+      "group": .integer(group.map { Int64($0) } ?? -1),
     ]
     return json.text()
   }

@@ -162,6 +162,11 @@ extension Fetcher {
     var environment = [
       "GIT_ALLOW_PROTOCOL": "http:https:ssh:git", "GIT_TERMINAL_PROMPT": "0", "GIT_SSH_COMMAND": "ssh -o BatchMode=yes",
     ]
+    if request.isForTenant {
+      // `ssh` finds the user's own keys without `HOME`.
+      let noKey = source.options["sshkey"] == nil ? " -i /dev/null" : ""
+      environment["GIT_SSH_COMMAND"]? += " -F /dev/null -o IdentitiesOnly=yes -o IdentityAgent=none" + noKey
+    }
     if request.artifact.isInsecure { environment["GIT_SSL_NO_VERIFY"] = "1" }
     if let text = source.options["sshkey"] {
       guard let key = try? Base64.decode(text.filter { !$0.isWhitespace }) else {

@@ -2,7 +2,6 @@ import Base
 import Client
 import Descriptors
 import Glibc
-import Mesh
 import Reactor
 import Workload
 
@@ -93,11 +92,15 @@ struct Fetcher {
 
   private func fetchArtifact(in stage: String) throws(TaskFailure) {
     let group = getgid()
-    try changeGroup(to: MetadataService.barredGroup)
+    try changeGroup(to: request.group ?? group)
+    if request.isForTenant {
+      // `curl` and `git` would send the logins of `.netrc` and of credential helpers.
+      for (name, value) in ["HOME": stage, "GIT_CONFIG_NOSYSTEM": "1"] { unsafe setenv(name, value, 1) }
+    }
     if source.isGit { try clone(in: stage) }
     let result = try source.isGit ? selectSubpath() : fetchFile()
     try changeGroup(to: group)
-    if request.barsMetadata { try FileTree.inspect(result, owner: (user: .max, group: group)) }
+    if request.group != nil { try FileTree.inspect(result, owner: (user: .max, group: group)) }
     let owner = try owner()
     try FileTree.inspect(result, owner: owner)
     try checkLinks(in: result)
@@ -107,9 +110,9 @@ struct Fetcher {
   }
 
   /// The firewall knows the connections of `curl` and `git` by their group. `EINVAL` means a user namespace without
-  /// that group, in which they cannot be told apart.
+  /// that group, in which they cannot be told apart. That must not open the hosts to a tenant.
   private func changeGroup(to group: gid_t) throws(TaskFailure) {
-    guard request.barsMetadata, setgid(group) != 0, errno != EINVAL else { return }
+    guard request.group != nil, setgid(group) != 0, errno != EINVAL || request.isForTenant else { return }
     throw TaskDirectory.failure("change to the group \(group)")
   }
 

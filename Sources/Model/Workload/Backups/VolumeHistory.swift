@@ -40,6 +40,8 @@ public struct VolumeHistory: Record, Hashable, Sendable {
   public var volume = HostVolume()
   /// The schedule leaves the volume out.
   public var isExcluded = false
+  /// Its namespace was deleted, so a later one of that name has no right to it.
+  public var isOrphaned = false
   /// The newest first.
   public var snapshots: [VolumeSnapshot] = []
   /// The IDs of snapshots that are no longer kept, and are still in the repository.
@@ -72,6 +74,7 @@ public struct VolumeHistory: Record, Hashable, Sendable {
     field("Kind", &kind)
     field("Volume", &volume)
     field("IsExcluded", &isExcluded)
+    field("IsOrphaned", &isOrphaned, .omitEmpty)
     field("Snapshots", &snapshots, .neverNil)
     field("Expired", &expired, .hidden)
     field("Failure", &failure)

@@ -3,6 +3,20 @@ import Wire
 /// One instance of a service. Nomad's `ServiceRegistration`: in the RPCs of that name, log entries of type 47 and
 /// snapshots.
 public struct ServiceRegistration: Record, Hashable, Sendable {
+  /// What `Reach` leaves to a proxy that acts for the instance's job.
+  public struct Limits: Record, Hashable, Sendable {
+    /// Whether the proxy may connect to every port of the address, and not only to `ports`.
+    public var hasAllPorts = false
+    public var ports: [Int] = []
+
+    public init() {}
+
+    public mutating func declare(_ field: inout Fields) {
+      field("AllPorts", &hasAllPorts)
+      field("Ports", &ports, .neverNil)
+    }
+  }
+
   /// The record's ID and namespace.
   public var key = ScopedName("", in: "")
   /// The service's name, which all its instances share.
@@ -23,6 +37,8 @@ public struct ServiceRegistration: Record, Hashable, Sendable {
   public var tags: [String] = []
   /// The `meta` of a service with the Consul provider. Nomad's servers drop it.
   public var meta: NameMap<String> = [:]
+  /// Only in a reply about a tenant's service, and nil if nothing is barred. It is never stored.
+  public var limits: Limits?
   public var indexes = RecordIndexes()
   private var rest = EncodedFields()
 
@@ -35,6 +51,7 @@ public struct ServiceRegistration: Record, Hashable, Sendable {
     field("ID", &key.name)
     field.embed(&indexes)
     field("JobID", &jobID)
+    field("Limits", &limits, .omitEmpty)
     field("Meta", &meta, .omitEmpty)
     field("Namespace", &key.namespace)
     field("NodeID", &nodeID)

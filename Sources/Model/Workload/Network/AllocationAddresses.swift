@@ -12,6 +12,8 @@ public struct AllocationAddresses: Record, Hashable, Sendable {
   public var addresses: [String] = []
   /// Its ports on the host, without their labels. One whose `hostIP` is outside the private network is public.
   public var ports: [AllocatedPort] = []
+  /// The static ones among `ports` that lead to no running task. A daemon of the host may answer there.
+  public var idlePorts: [Int] = []
 
   public init() {}
 
@@ -39,6 +41,7 @@ public struct AllocationAddresses: Record, Hashable, Sendable {
   public mutating func declare(_ field: inout Fields) {
     field("Addresses", &addresses, .omitEmpty)
     field("ID", &id)
+    field("IdlePorts", &idlePorts, .omitEmpty)
     field("JobID", &job.id)
     field("Namespace", &job.namespace)
     field("NodeID", &nodeID)

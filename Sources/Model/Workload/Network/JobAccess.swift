@@ -71,6 +71,9 @@ public struct JobAccess: Record, Hashable, Sendable {
   /// Whether the operator has opened this to the job.
   public func has(_ privilege: NetworkPrivilege) -> Bool { privileges.contains(privilege.rawValue) }
 
+  /// All that the operator has opened to the job.
+  public var allowed: Set<NetworkPrivilege> { Set(privileges.compactMap(NetworkPrivilege.init)) }
+
   /// Whether the caller reaches every port of this job, without a grant or a privilege.
   public func isOpen(to caller: JobKey) -> Bool { caller == key || (!isClosed && caller.namespace == key.namespace) }
 

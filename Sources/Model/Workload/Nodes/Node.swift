@@ -140,6 +140,13 @@ public struct Node: Record, Hashable, Sendable {
     return copy
   }
 
+  /// The record with only some of its volumes.
+  public func showingVolumes(where isShown: (NodeVolume) -> Bool) -> Node {
+    var copy = self
+    copy.hostVolumes = Encoded(NameMap(offeredVolumes.filter { isShown($0.value) }.map { ($0.name, $0.value) }))
+    return copy
+  }
+
   /// Host part of `httpAddress`, without brackets: the `Address` of a list stub.
   public var address: String {
     let whole = httpAddress.utf8

@@ -61,28 +61,73 @@ struct AddressPolicy {
         problem = .bridgeAddress
         continue
       }
-      try checkIsNoProxy(instance, at: address, tags)
+      let ports = Self.ports(of: instance, tags)
+      try checkIsNoProxy(ports, at: address)
+      let probed = tags.services.values.compactMap { $0["loadbalancer.healthcheck.port"].flatMap { Int($0) } }
+      guard (ports + probed).allSatisfy(instance.allows) else {
+        problem = .foreignAddress
+        continue
+      }
       routable.append(instance)
     }
     guard !routable.isEmpty else { throw problem }
     return routable
   }
 
-  private func checkIsNoProxy(
-    _ instance: ServiceRegistrationView, at address: IPAddress, _ tags: ServiceTags
-  ) throws(IngressProblem) {
-    var ports = instance.tags.compactMap(ServiceTags.port).compactMap { Int($0.port) }
-    if ports.isEmpty || tags.services.values.contains(where: { $0[ServiceTags.portOption] == nil }) {
-      ports.append(Int(instance.port))
+  /// Returns the definitions of a backend, without the means to send the proxies elsewhere if it is a tenant's.
+  static func confining(_ definitions: [String], of instances: [ServiceRegistrationView]) throws(IngressProblem)
+    -> [String]
+  {
+    guard instances.contains(where: \.isLimited) else { return definitions }
+    let health = ".loadbalancer.healthcheck."
+    var (kept, probing) = ([String](), Set<Substring>())
+    for tag in definitions {
+      let key = tag.prefix { $0 != "=" }
+      // Traefik would look the name up and connect by itself.
+      if key.hasSuffix(".forwardauth.address") { throw .forwardAuth }
+      if key.hasPrefix("traefik.http.services."), let range = key.firstRange(of: health) {
+        probing.insert(key[..<range.upperBound])
+      }
+      if !key.hasSuffix(health + "followredirects") { kept.append(tag) }
     }
+    return kept + probing.sorted().map { $0 + "followredirects=false" }
+  }
+
+  /// The ports to which the proxies would send requests.
+  private static func ports(of instance: ServiceRegistrationView, _ tags: ServiceTags) -> [Int] {
+    let tagged = instance.tags.compactMap(ServiceTags.port).compactMap { Int($0.port) }
+    let usesOwn = tagged.isEmpty || tags.services.values.contains { $0[ServiceTags.portOption] == nil }
+    return tagged + (usesOwn ? [Int(instance.port)] : [])
+  }
+
+  private func checkIsNoProxy(_ ports: [Int], at address: IPAddress) throws(IngressProblem) {
     guard let port = ports.first(where: proxyPorts[address, default: []].contains) else { return }
     throw IngressProblem(
-      "The service leads to port \(port) of \(instance.address), where the ingress itself listens.",
+      "The service leads to port \(port) of \(address), where the ingress itself listens.",
       remedy: "Remove the tag \(ServiceTags.portOption), and name the application's port in the service block.")
   }
 }
 
+/// The servers add `ServiceRegistration.Limits` to a tenant's instances.
+extension ServiceRegistrationView {
+  fileprivate var isLimited: Bool { json["Limits"]?.object != nil }
+
+  fileprivate func allows(port: Int) -> Bool {
+    guard isLimited, let limits = json["Limits"], limits["AllPorts"]?.bool != true else { return true }
+    return limits["Ports"]?.array?.contains { $0.integer == Int64(port) } == true
+  }
+}
+
 extension IngressProblem {
+  static let foreignAddress = Self(
+    "The service leads to an address or a port that no running task of its job has.",
+    remedy: "Name the job's own port in the service block, and no address. Anything else needs the operator's "
+      + "'nomad network allow JOB jobs hosts'.")
+
+  static let forwardAuth = Self(
+    "The service uses forwardauth, with which the proxies would connect to any address.",
+    remedy: "Remove it, or ask the operator for 'nomad network allow JOB jobs hosts metadata'.")
+
   static let bridgeAddress = Self(
     "The service has a bridge network address. On other clients, that address may belong to a different container.",
     remedy: "Map a port and set address_mode = \"host\", or add the tag \(AddressPolicy.routableTag) if all clients "

@@ -221,7 +221,7 @@ struct NamespaceRoutes {
     let rewriter = TagRewriter(
       source: tags, serviceName: group[0].serviceName, suffix: suffix, sharedMiddlewares: middlewares,
       isAllowed: { [settings] host in settings.refusal(of: host, in: namespace) == nil })
-    let definitions = try rewriter.definitions()
+    let definitions = try AddressPolicy.confining(rewriter.definitions(), of: group)
     let routers = try rewriter.routers(using: definitions)
     let reachable = try addresses.routable(group, tags)
     let routes = routers.flatMap(\.hosts).count

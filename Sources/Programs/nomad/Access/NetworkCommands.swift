@@ -11,7 +11,7 @@ enum NetworkCommands {
 
   static var all: [Subcommand] {
     let own = "\nNeeds a management token. Not in HashiCorp's Nomad CLI."
-    let usage = "[options] <job> <metadata|hosts|jobs>..."
+    let usage = "[options] <job> <metadata|hosts|jobs|root>..."
     return [
       Subcommand(
         words: ["network", "status"], synopsis: "Show whether jobs are separated", usage: "[options]",
@@ -29,7 +29,8 @@ enum NetworkCommands {
       Subcommand(
         words: ["network", "allow"], synopsis: "Open more of the network to one job", usage: usage,
         help: "Lets the job with this ID reach the cloud's metadata service, the ports of hosts, or all\n"
-          + "jobs. Whoever may submit jobs in its namespace can use that." + own
+          + "jobs. With root, a tenant's job may use raw_exec, privileged and load, and so control its\n"
+          + "node. Whoever may submit jobs in its namespace can use that." + own
       ) { call in setPrivileges(true, call) },
       Subcommand(
         words: ["network", "revoke"], synopsis: "Take back what was opened to a job", usage: usage,
@@ -51,7 +52,7 @@ enum NetworkCommands {
   private static func setPrivileges(_ isGiven: Bool, _ call: Invocation) -> Int32 {
     let privileges = call.arguments.dropFirst().compactMap(NetworkPrivilege.init)
     guard let id = call.arguments.first, !id.isEmpty, !privileges.isEmpty, privileges.count == call.arguments.count - 1
-    else { return call.failWithUsage("This command takes a job, and one or more of: metadata, hosts, jobs") }
+    else { return call.failWithUsage("This command takes a job, and one or more of: metadata, hosts, jobs, root") }
     guard let client = call.client() else { return 1 }
     guard client.namespace != "*", id != "*" else { return call.fail("Name one job in one namespace, without *.") }
     let job = JobKey(namespace: client.namespace.isEmpty ? "default" : client.namespace, id: id)
@@ -76,6 +77,7 @@ enum NetworkCommands {
       settings.isClosed
         ? "The cluster is closed. That holds for tasks with an address in the private network."
         : "The cluster is open: every task reaches every job, the hosts and the metadata service.")
+    if !settings.tenants.isEmpty { call.console.print("Tenants: " + settings.tenants.joined(separator: ", ")) }
     let rows = settings.jobs.sorted().map { job in
       [job.id, job.namespace, settings.privileges(of: job).map(\.rawValue).sorted().joined(separator: ", ")]
     }
@@ -83,7 +85,7 @@ enum NetworkCommands {
     return 0
   }
 
-  private static func read(_ client: APIClient) throws -> (settings: SeparationSettings, index: String) {
+  static func read(_ client: APIClient) throws -> (settings: SeparationSettings, index: String) {
     let response = try send("GET", client)
     if response.status == 404 { return (SeparationSettings(isClosed: false), "0") }
     guard response.status == 200 else { throw ClientError(response) }

@@ -28,7 +28,8 @@ enum ObjectCommands {
         ], run: applyNamespace),
       Subcommand(
         words: ["namespace", "delete"], synopsis: "Remove an empty namespace", usage: "[options] <namespace>",
-        help: "Deletes a namespace that has no jobs.", run: deleteNamespace),
+        help: "Deletes a namespace that runs no jobs. With ACLs, it names what goes with it, and what stays.",
+        options: [Option(.yes, help: "Do not ask for confirmation.")], run: deleteNamespace),
       Subcommand(
         words: ["service", "list"], synopsis: "List the services that jobs offer", usage: "[options]",
         help: "Lists the registered services.", options: [json], run: services),
@@ -204,8 +205,11 @@ enum ObjectCommands {
     guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <namespace>") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error deleting namespace") {
+      let belongings = try NamespaceBelongings(of: call.arguments[0], client)
+      guard belongings.confirm(call) else { return 1 }
       try client.delete("/v1/namespace/\(call.arguments[0].percentEncoded())", [])
       call.console.print("Successfully deleted namespace \"\(call.arguments[0])\"!")
+      try belongings.endAccess()
       return 0
     }
   }

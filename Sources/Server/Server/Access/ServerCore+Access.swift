@@ -87,6 +87,7 @@ extension ServerCore {
     if lacksState, !token.isEmpty, region.raft.snapshotIndex > 0 { throw .unknown }
     (caller.identity, caller.rights) = try authenticator.identify(token, in: replica.state, at: now.wall)
     if case .token = caller.identity, suspensionDenial(ofToken: token) != nil { throw .suspended }
+    caller.rights.isTenant = configuration.privateNetwork != nil && caller.isTenant(in: replica.state)
     return caller
   }
 

@@ -59,6 +59,14 @@ struct OwnTable<Row: OwnRow>: Sendable {
     core.recordChange(to: [.rootKeyUse(variable.keyID)])
   }
 
+  /// Proposes the only row, which takes effect unless another write to it comes first.
+  func writeUnlessChanged(_ row: Row, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    var variable = try variable(for: row, id: "", core)
+    variable.indexes = core.replica.state.variable(key())?.indexes ?? RecordIndexes()
+    core.proposeInternal(try VariableService.entry(.checkedSet, of: variable, core), &effects)
+    core.recordChange(to: [.rootKeyUse(variable.keyID)])
+  }
+
   func delete(_ id: String = "", _ core: inout ServerCore, _ effects: inout Effects) throws {
     // The metadata includes any lock that a restored snapshot has brought, which would reject the deletion.
     let record = core.replica.state.variable(key(id))?.metadata ?? VariableRecord(key(id))

@@ -23,12 +23,14 @@ enum OwnTables {
   static let separation = OwnTable<SeparationSettings>(SeparationSettings.path, read: .management, write: .management)
   /// It names jobs of all namespaces.
   static let reboot = OwnTable<RebootRun>("reboot", read: .management, write: .leaderOrPurge)
+  /// When a namespace was last deleted, by a digest of its name.
+  static let deletions = OwnTable<PlainItems>("deleted/", read: .management, write: .leaderOrPurge)
   /// Reserves the other paths for later versions.
   private static let others = OwnTable<PlainItems>("", read: .policy, write: .management)
 
   private static let rules = [
     repository.rule, histories.rule, images.rule, alerts.rule, replicationStops.rule, joinTokenUses.rule, bans.rule,
-    separation.rule, reboot.rule, others.rule,
+    separation.rule, reboot.rule, deletions.rule, others.rule,
   ]
 
   /// Nil for a user's variable.

@@ -182,7 +182,7 @@ extension RPCMethod {
     case .namespaceGetNamespaces: .read(NamespaceService.batchRead)
     case .namespaceGetNamespace: .read(NamespaceService.namespace)
     case .namespaceUpsertNamespaces: .write(NamespaceService.upsert)
-    case .namespaceDeleteNamespaces: .write(NamespaceService.delete)
+    case .namespaceDeleteNamespaces: .leader(NamespaceService.delete)
     case .searchPrefixSearch: .read(with: .needsCurrentState) { SearchService.search($0, isFuzzy: false) }
     case .searchFuzzySearch: .read(with: .needsCurrentState) { SearchService.search($0, isFuzzy: true) }
 

@@ -63,7 +63,7 @@ enum OverviewReads {
     }
     // Skip the scan for a caller who may see no records.
     if !needsNomadLists, !grants.node.isEmpty || rights.allows(anyOf: [.listJobs, .readJob], in: "*") {
-      scan.addRecords(of: state, zones: query.configuration.timeZones, at: query.now)
+      scan.addRecords(of: state, zones: query.configuration.timeZones, at: query.now, for: rights)
     }
     var overview = scan.finish(grants.showsServers ? cluster : cluster.redacted)
     overview.add(VolumeBackupObservations(in: state, raftCluster: raftCluster, rights: rights, at: query.now))
@@ -85,8 +85,8 @@ enum OverviewReads {
 }
 
 extension DiagnosticScan {
-  mutating func addRecords(of state: StateStore, zones: TimeZones, at now: WallTime) {
-    state.forEachNode { add(NodeOutline($0)) }
+  mutating func addRecords(of state: StateStore, zones: TimeZones, at now: WallTime, for rights: Rights = .management) {
+    state.forEachNode { add(NodeOutline(rights.isTenant ? $0.shown(toTenantWith: rights) : $0)) }
     state.forEachJob { job in
       let source = state.submission(of: job.key, version: job.version)?.source
       add(JobOutline(job, versions: state.versions(of: job.key), source: source, zones: zones, at: now))

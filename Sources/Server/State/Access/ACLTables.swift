@@ -118,6 +118,11 @@ public struct ACLTables: Hashable, Sendable {
     token.isManagement ? .management : rights(ofPolicies: policyNames(of: token))
   }
 
+  /// Whether a policy lets its holder submit jobs in the namespace, and not in all.
+  public func makesTenant(of namespace: String) -> Bool {
+    local.compiled.values.contains { $0?.makesTenant(of: namespace) == true }
+  }
+
   /// What a caller without a token may do.
   public var anonymous: Rights { rights(of: ACLToken.anonymous) }
 

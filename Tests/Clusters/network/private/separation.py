@@ -205,30 +205,33 @@ def declaring_the_port_of_a_daemon_public_opens_nothing(site):
 
 
 @STEPS.add
-def a_tenant_needs_the_operator_for_a_container_on_the_hosts_network(site):
+def a_tenant_needs_the_operator_for_the_hosts_network(site):
     def token(option):
         output = site.server.run(f"nomad acl token create -json -policy deployer {option} 2>/dev/null")
         return json.loads(output)["SecretID"]
 
     def run(secret, text, status=0):
-        return site.server.run(f"NOMAD_TOKEN={secret} nomad job run -detach -namespace guests - 2>&1", status,
+        return site.server.run(f"NOMAD_TOKEN={secret} nomad job run -detach -namespace tenant - 2>&1", status,
                                answer=f'job "spy" {{\ndatacenters = ["nowhere"]\n{text}}}\n')
 
     def container(mode):
         return group("spy").replace("image =", f'network_mode = "{mode}"\nimage =')
 
-    tenant, warning = token("-namespace guests"), "outside the separation"
-    remedy = "nomad network allow -namespace guests spy jobs hosts metadata"
+    site.server.run("nomad namespace apply tenant")
+    tenant, warning = token("-namespace tenant"), "outside the separation"
+    remedy = "nomad network allow -namespace tenant spy jobs hosts metadata"
     for mode in ("host", "${meta.mode}"):
         expect_in(run(tenant, container(mode), 1), remedy)
     expect(warning in run(tenant, container("bridge")), False)
-    expect_in(run(tenant, group("spy", driver="exec")), warning)
-    expect_in(run(token(""), container("host")), warning)
+    expect_in(run(tenant, group("spy", driver="exec"), 1), remedy)
+    expect_in(run(token(""), container("host"), 1), remedy)
+    expect_in(site.submit("spy", 'datacenters = ["nowhere"]\n' + container("host"), "guests"), warning)
+    site.server.run("nomad job stop -detach -purge -namespace guests spy")
     site.server.run(remedy)
     expect(warning in run(tenant, container("host")), False)
-    site.server.run("nomad network revoke -namespace guests spy hosts")
+    site.server.run("nomad network revoke -namespace tenant spy hosts")
     expect_in(run(tenant, container("host"), 1), remedy)
-    site.server.run("nomad job stop -detach -purge -namespace guests spy")
+    site.server.run("nomad job stop -detach -purge -namespace tenant spy")
 
 
 @STEPS.add

@@ -174,8 +174,23 @@ public final class PrivateNetworkShell {
     saved.leases.begin(task.id.leaseName, with: ports)
   }
 
-  /// Whether the job's artifacts and checks must stay away from the metadata service. They must while that is unknown.
-  func barsMetadata(to job: JobKey) -> Bool { saved.directory?.opensMetadata(to: job) != true }
+  /// A download can begin before the catalog has arrived. Any job outside `default` may then be a tenant's.
+  func downloadRights(of job: JobKey) -> (reach: Reach, isTenant: Bool) {
+    let isTenant = saved.directory?.isTenant(job.namespace) ?? (job.namespace != "default")
+    return (saved.directory?.reach(of: job) ?? Reach(allowed: [], isTenant: isTenant), isTenant)
+  }
+
+  func isTenant(_ namespace: String) -> Bool { saved.directory?.isTenant(namespace) == true }
+
+  func lack(of job: JobKey, toCheck target: SocketAddress) -> NetworkPrivilege? {
+    guard let directory = saved.directory else { return MetadataService.contains(target.host) ? .metadata : nil }
+    let tasks = isTenant(job.namespace) ? saved.leases.identities.map(\.identity) : []
+    return directory.lack(of: job, toCheck: target, in: round.host.network, tasks: tasks)
+  }
+
+  func lack(of job: JobKey, toPullFrom address: IPAddress) -> NetworkPrivilege? {
+    saved.directory?.lack(of: job, toPullFrom: address, in: round.host.network)
+  }
 
   func release(_ id: TaskID, hasFailed: Bool) {
     saved.leases.end(id.leaseName, hasFailed: hasFailed)

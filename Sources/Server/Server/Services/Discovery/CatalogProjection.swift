@@ -144,7 +144,7 @@ struct CatalogProjection: Sendable {
     }
     let key = CatalogStore.Key(list: .policies, name: ScopedName("", in: ""))
     var policy = NetworkPolicy()
-    policy.isClosed = separation.isClosed
+    (policy.isClosed, policy.tenants) = (separation.isClosed, separation.tenants)
     if policy.isClosed { store.set(key, to: policy, inShard: 0) } else { store.remove(key) }
   }
 

@@ -31,7 +31,7 @@ struct DiscoveryService {
     var tags: [String: [String: Set<String>]] = [:]
     // An unauthenticated caller may ask about all namespaces, and must not cost a pass over the table.
     let seesSome = query.namespace != "*" || query.caller.rights.allows(.readJob, in: "*")
-    // The identity of a task may list any single namespace, but not all at once.
+    // The identity of a task may list a single namespace, but not all at once.
     let visible = (seesSome ? query.state.services : []).filter {
       query.namespace == "*" ? query.shows($0.key.namespace) : query.covers($0.key.namespace)
     }
@@ -75,9 +75,21 @@ struct DiscoveryService {
       all.removeAll { $0.allocation.map(passedOver.contains) == true }
     }
     let page = try Listing.services.page(all, query.options)
-    var reply = EncodedFields(reply: .services, try choose(request.choice, from: page.records), .neverNil)
+    var reply = EncodedFields(reply: .services, limited(try choose(request.choice, from: page.records)), .neverNil)
     reply.append("NextToken", page.next, .sparse)
     return reply
+  }
+
+  /// Tells a proxy where it may connect for a tenant.
+  private func limited(_ instances: [ServiceRegistration]) -> [ServiceRegistration] {
+    guard let network = query.configuration.privateNetwork, !JobSeparation.operatorNamespaces.contains(query.namespace),
+      case let settings = query.state.separation, settings.tenants.contains(query.namespace)
+    else { return instances }
+    return instances.map { instance in
+      var instance = instance
+      instance.limits = ServiceRegistration.Limits(of: instance, settings, in: network, query.state)
+      return instance
+    }
   }
 
   private func isFailing(_ instance: ServiceRegistration) -> Bool {
@@ -169,6 +181,7 @@ struct DiscoveryService {
     var sizes: [AllocationID: [String: Int]] = [:]
     for var new in posted {
       new.indexes = RecordIndexes()
+      new.limits = nil
       let byteCount = new.packed.count
       try RequestError.checkSize(byteCount, of: "the registration of a service", limit: 256 << 10)
       try RequestError.checkSize(

@@ -17,7 +17,11 @@ enum LogSearches {
 
   static func begin(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let query = StateQuery(request, core)
-    let search = try search(for: query.decoded(), in: query.namespace, at: query.now)
+    var own = try search(for: query.decoded(), in: query.namespace, at: query.now)
+    let start = LogPlace(time: try NamespaceRemains.historyStart(of: query.namespace, in: query.state) * 1000)
+    own.from = max(own.from, start)
+    own.to = max(own.to, start)
+    let search = own
     var nodeCount = 0
     query.state.forEachNode { _ in nodeCount += 1 }
     let shares = min(max(1, nodeCount), SurveyLimits.nodesMax)

@@ -64,12 +64,15 @@ enum UsageReads {
     _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
     let given: UsageRequest = try query.decoded()
-    let period: Period
+    let wanted: Period
     do throws(PeriodError) {
-      period = try Period(since: given.since, until: given.until, now: query.now, length: .hours(24))
+      wanted = try Period(since: given.since, until: given.until, now: query.now, length: .hours(24))
     } catch {
       throw RequestError.invalid(error.text())
     }
+    let start = job.id.isEmpty ? 0 : try NamespaceRemains.historyStart(of: job.namespace, in: query.state)
+    let own = part(of: wanted, from: start)
+    let period = own ?? wanted
     var asked = UsageQuery()
     (asked.job, asked.period) = (job, period)
     let keptSince = (query.now.unixNanoseconds - Period.retention.nanoseconds) / 1_000_000
@@ -88,7 +91,18 @@ enum UsageReads {
       }
     }
     let naming = TimelineService.namingDepartedNodes(of: job, since: period.since, finish)
-    NodeCall.readUsage.survey(asked, of: nodes, first: first, &core, &effects, then: naming)
+    NodeCall.readUsage.survey(asked, of: own == nil ? [] : nodes, first: first, &core, &effects, then: naming)
+  }
+
+  /// The part of the period in which no step of a report begins before `start`; nil if there is none.
+  static func part(of wanted: Period, from start: Int64) -> Period? {
+    var period = Period(since: max(wanted.since, start), until: wanted.until)
+    while period.since < period.until {
+      let report = UsageReport(covering: period)
+      if report.period.since >= start { return period }
+      period.since = report.period.since + report.step
+    }
+    return nil
   }
 
   private static func respond(

@@ -11,6 +11,8 @@ struct ImageHolders {
     var surveyedAt = Instant.start
     /// After a failure, other nodes are preferred until then.
     var avoidedUntil = Instant.start
+    /// An operator may have made a node ineligible out of distrust, so it only serves what it has.
+    var isEligible = true
     /// The namespaces of which the node was told to keep images, and so may read them.
     var namespaces: Set<String> = []
   }
@@ -29,7 +31,9 @@ struct ImageHolders {
     state.forEachNode { node in
       guard let architecture = node.attribute(PushedImage.attribute) else { return }
       architectures.insert(architecture)
-      if node.status == Node.ready { ready[node.id] = nodes[node.id] ?? Holder() }
+      guard node.status == Node.ready else { return }
+      ready[node.id] = nodes[node.id] ?? Holder()
+      ready[node.id]?.isEligible = node.eligibility == Node.eligible
     }
     nodes = ready
     return architectures
@@ -45,6 +49,11 @@ struct ImageHolders {
     return ranks.sorted(by: <).map(\.3)
   }
 
+  /// The part of `ranked` that may get a copy.
+  func receivers(for image: PushedImage, at now: Instant) -> [NodeID] {
+    ranked(for: image, at: now).filter { nodes[$0]?.isEligible == true }
+  }
+
   /// For each image, how many nodes have its rarest blob.
   func copies(of images: [PushedImage]) -> [Int] {
     var counts: [String: Int] = [:]
@@ -55,7 +64,7 @@ struct ImageHolders {
   /// The node that should fetch a further copy.
   func target(for image: PushedImage, at now: Instant) -> NodeID? {
     let files = image.files
-    return ranked(for: image, at: now).first { nodes[$0]?.files?.isSuperset(of: files) != true }
+    return receivers(for: image, at: now).first { nodes[$0]?.files?.isSuperset(of: files) != true }
   }
 
   /// Notes what a node has answered to an order.

@@ -47,7 +47,7 @@ struct ImageService: Service {
     image.pushTime = stored?.pushTime
     image.uploadTime = query.now
     roundDue = roundDue ?? core.now.instant
-    let candidates = holders.ranked(for: image, at: core.now.instant).prefix(Self.candidatesMax)
+    let candidates = holders.receivers(for: image, at: core.now.instant).prefix(Self.candidatesMax)
     let next = ProposalAnswer.then { [image] server, entry, effects in
       server.images.place(image, on: candidates, ImageProgress(), for: entry.caller, &server.core, &effects)
     }

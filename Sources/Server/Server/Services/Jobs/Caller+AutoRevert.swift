@@ -25,6 +25,13 @@ extension Caller {
   }
 
   private func requireRestoring(_ job: Job, in state: StateStore, remedy: String) throws {
+    // The version that runs may come back, since it was never given up.
+    if rights.isTenant, state.job(job.key)?.version != job.version,
+      let finding = JobSeparation.unallowed(in: job, state.separation).first
+    {
+      let lacking = "the right to \(finding.setting), of the stable version that auto_revert would restore (\(remedy))"
+      throw RequestError.forbidden(denial(lacking: lacking))
+    }
     do {
       try requireResources(of: job, isPosted: false)
       try requireIngressPorts(of: job, in: state)

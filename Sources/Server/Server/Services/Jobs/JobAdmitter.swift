@@ -318,9 +318,9 @@ struct JobAdmitter: Sendable {
       errors += ConnectWithoutConsul.refusals(of: job)
       validationResult.warnings += ConnectWithoutConsul.warnings(for: job, isSeparated: state.separation.isClosed)
     }
-    let onHost = HostNetworkUse(of: job, by: submitter, hasNetwork: hasNetwork, in: state)
-    validationResult.warnings += onHost.warnings
-    errors += onHost.errors + GroupOrder.problems(in: job)
+    let separation = JobSeparation(of: job, by: submitter, hasNetwork: hasNetwork, in: state)
+    validationResult.warnings += separation.warnings
+    errors += separation.errors + GroupOrder.problems(in: job)
     if hasServerWithoutOrder, !job.isStopped, !GroupOrder(job.groups).isEmpty {
       errors.append(
         "\(GroupOrder.afterKey) and \(GroupOrder.endsKey) need nomadd on every server, and one runs Nomad")

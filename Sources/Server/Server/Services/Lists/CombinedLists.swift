@@ -46,9 +46,16 @@ struct CombinedLists {
     // Nomad 1.11.3 ignores `reverse` for nodes, and so does the fast path of `NodeReads.list`.
     var options = query.options
     options.reverse = false
-    return try Listing.nodes.rows(
+    let rights = query.caller.rights
+    let shown: @Sendable (Node) -> Node = { rights.isTenant ? $0.shown(toTenantWith: rights) : $0 }
+    // A filter must not find what the list hides.
+    let listing = Listing<Node>(token: Listing.nodes.token, shape: Node.shape) { names in
+      let pack = Listing.nodes.packer(names)
+      return { pack(shown($0), &$1) }
+    }
+    return try listing.rows(
       .nodes, pageOf: query.state.nodes(matching: prefix), options,
-      where: { Self.pool(pool, includes: $0.nodePool) }, pack: { NodeStub.pack($0, fields, into: &$1) })
+      where: { Self.pool(pool, includes: $0.nodePool) }, pack: { NodeStub.pack(shown($0), fields, into: &$1) })
   }
 
   private func jobs() throws -> Rows {

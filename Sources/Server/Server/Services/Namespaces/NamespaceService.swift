@@ -39,11 +39,20 @@ struct NamespaceService {
     }
   }
 
-  static func delete(_ query: StateQuery) throws -> PreparedWrite {
-    let names = try query.field(.namespaceNames)
-    return PreparedWrite(
-      type: .namespaceDelete, needs: names.flatMap { [.namespace($0), .namespaceUse($0)] },
-      changes: names.map { .namespace($0) }, message: Self(query: query).deletion)
+  /// What the namespaces leave goes first, so that a deletion which is interrupted can be repeated.
+  static func delete(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
+    let query = StateQuery(request, core)
+    let names = Set(try query.field(.namespaceNames)).sorted()
+    if core.deferIfWritePending(request, until: names.flatMap { [.namespace($0), .namespaceUse($0)] }, &effects) {
+      return
+    }
+    let message = try Self(query: query).deletion()
+    let entry = try core.entry(.namespaceDelete, message)
+    if core.configuration.acl.isEnabled { try NamespaceRemains(names: names).remove(&core, &effects) }
+    let previousIndex = core.region.raft.lastLogIndex
+    core.propose(entry, .writeMeta, request.caller, &effects)
+    if core.region.raft.lastLogIndex > previousIndex { core.recordChange(to: names.map { .namespace($0) }) }
   }
 
   private static func checked(_ posted: Namespace) throws -> Namespace {

@@ -1,4 +1,6 @@
+import ACL
 import Base
+import Diagnostics
 import State
 import Wire
 import Workload
@@ -11,7 +13,7 @@ enum NodeReads {
     let options = request.options
     // The fast path serves a short, unfiltered list whose page token is empty or a UUID (36 characters).
     guard state.nodeCount <= LongList.length, options.filter.isEmpty, options.perPage >= 0,
-      [0, 36].contains(options.nextToken.count)
+      [0, 36].contains(options.nextToken.count), !request.from.rights.isTenant
     else {
       return try CombinedLists.nodes(request, core)
     }
@@ -29,6 +31,11 @@ enum NodeReads {
   static func node(_ request: borrowing AuthorizedRequest, _ core: ServerCore) throws -> PreparedRead {
     let state = core.replica.state
     let id = try state.checkNodeQuery(request.body)
+    if case let rights = request.from.rights, rights.isTenant {
+      return PreparedRead(.node(id), index: state.index(ofNode: id)) {
+        EncodedFields(reply: .node, state.node(id)?.shown(toTenantWith: rights))
+      }
+    }
     return PreparedRead(topic: .node(id), index: state.index(ofNode: id)) { meta in
       var out: [UInt8] = []
       state.packGetNode(id, meta, into: &out)
@@ -55,5 +62,18 @@ enum NodeReads {
         of: id, meta, digestEpoch: isNewEpoch ? epoch : nil, migrateToken: state.migrateToken, into: &out)
       return out
     }
+  }
+}
+
+extension Node {
+  /// The record without its secret, the volumes that the tenant may not mount, and the names of what fills its disks.
+  func shown(toTenantWith rights: Rights) -> Node {
+    var node = withoutSecret.showingVolumes { rights.allowsMounting(hostVolume: $0.name, readOnly: true) }
+    if attribute(Pressure.attribute) != nil {
+      var kept = (try? attributes.decoded()) ?? [:]
+      kept[Pressure.attribute] = nil
+      node.attributes = Encoded(kept)
+    }
+    return node
   }
 }

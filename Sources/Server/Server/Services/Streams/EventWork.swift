@@ -11,6 +11,8 @@ struct EventFilter: Sendable {
 
   /// The subscriber, who gets only the events that its token may read.
   var reader: Caller
+  /// The index at which each namespace was created. Earlier events under its name are those of a deleted one.
+  var firstIndexes: [String: UInt64] = [:]
 
   init(_ request: EventSubscription, in namespace: String, for reader: Caller) {
     self.reader = reader
@@ -52,12 +54,15 @@ struct EventFilter: Sendable {
   }
 
   private func mayRead(_ subject: StateEvent.Subject) -> Bool {
-    subject.topic == "Variable"
+    // The record of a node names the volumes of all namespaces.
+    if subject.topic == "Node", reader.rights.isTenant { return false }
+    return subject.topic == "Variable"
       ? reader.may(.list, onVariable: ScopedName(subject.key, in: subject.namespace))
       : reader.may(permission(for: subject.topic), on: .init(namespace: subject.namespace))
   }
 
-  func matches(_ subject: StateEvent.Subject) -> Bool {
+  func matches(_ subject: StateEvent.Subject, at index: UInt64) -> Bool {
+    guard index >= firstIndexes[subject.namespace] ?? 0 else { return false }
     guard reader.rights.isManagement || mayRead(subject) else { return false }
     guard namespace == "*" || subject.namespace.isEmpty || subject.namespace == namespace else { return false }
     return [keys["*"], keys[subject.topic]].contains { wanted in
@@ -119,7 +124,7 @@ public struct EventWork: Sendable {
           defer { position += 1 }
           let all = subjects[position] ?? line.events.map(\.subject)
           subjects[position] = all
-          let key = Cache.Key(position: position, selected: all.map(part.filter.matches))
+          let key = Cache.Key(position: position, selected: all.map { part.filter.matches($0, at: line.index) })
           guard key.selected.contains(true) else { continue }
           if outcome.cache.frames[key] == nil {
             let frame = Self.frame(try json(Self.encode(line, all, key.selected)))

@@ -50,7 +50,12 @@ extension StreamService {
     do throws(WireError) {
       let fields = try EventSubscription(decoding: request.body.bytes)
       let position = core.replica.watches.eventBuffer.position(ofIndex: fields.index)
-      let filter = EventFilter(fields, in: request.options.namespace, for: request.from)
+      var filter = EventFilter(fields, in: request.options.namespace, for: request.from)
+      if !request.from.rights.isManagement {
+        for namespace in core.replica.state.namespaces {
+          filter.firstIndexes[namespace.name] = namespace.indexes.create
+        }
+      }
       if let denial = filter.denial(of: request.from) { return failStream(id, 403, denial.text, &core, &effects) }
       do throws(RequestError) {
         // The event buffer replays past events, so a subscription reveals as much as a list.

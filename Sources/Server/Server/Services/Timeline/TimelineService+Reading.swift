@@ -149,8 +149,10 @@ extension TimelineService {
     readings[caller] = reading
     guard reading.awaited == 0 else { return }
     let foundedAt = (core.replica.state.cluster?.createTime ?? 0) / 1_000_000
-    core.offLoop("timeline", in: .replies) { [reading, now = core.now.wall] in
-      reading.timeline(foundedAt: foundedAt, at: now).packed
+    core.offLoop("timeline", in: .replies) { [reading, now = core.now.wall, state = core.replica.state] in
+      var timeline = reading.timeline(foundedAt: foundedAt, at: now)
+      timeline.removeEntries(ofFormerNamespacesIn: state)
+      return timeline.packed
     } then: { server, reply, effects in
       server.timeline.readings[caller] = nil
       server.core.respond(caller, &effects, encoded: reply)
@@ -184,5 +186,19 @@ extension TimelineService.Reading {
       return entry
     }
     return timeline
+  }
+}
+
+extension Timeline {
+  /// The deletion of a namespace purges its jobs, and those entries are made a moment later.
+  private static let purgeMilliseconds: Int64 = 2000
+
+  fileprivate mutating func removeEntries(ofFormerNamespacesIn state: StateStore) {
+    for namespace in Set(entries.map(\.namespace)) where !namespace.isEmpty {
+      // If the record of the deletion cannot be read, no entry is known to be this namespace's.
+      let start = (try? NamespaceRemains.historyStart(of: namespace, in: state)) ?? Period.latest
+      guard start > 0 else { continue }
+      entries.removeAll { $0.namespace == namespace && $0.at < start + Self.purgeMilliseconds }
+    }
   }
 }

@@ -52,6 +52,7 @@ struct BackupCatalog {
     if let current {
       history.kind = .dynamic
       history.volume = current
+      history.isOrphaned = false
     } else if history.kind == .dynamic {
       history.kind = .deleted
     }
@@ -100,8 +101,8 @@ struct BackupCatalog {
 }
 
 extension VolumeHistory {
-  /// Static volumes and the servers' state belong to no namespace.
-  var needsManagement: Bool { kind == .static || kind == .state }
+  /// Static volumes, the servers' state and what a deleted namespace has left belong to no namespace.
+  var needsManagement: Bool { kind == .static || kind == .state || isOrphaned }
 
   fileprivate mutating func hideRepository() {
     if !failure.isEmpty, !isFailurePublic { failure = BackupCatalog.hiddenFailure }

@@ -62,7 +62,11 @@ struct RepositorySurvey: Sendable {
   func corrections(to histories: [VolumeHistory], at now: WallTime) -> [VolumeHistory] {
     let saved = Dictionary(savedHistories.map { ($0.id, $0) }) { first, _ in first }
     let ids = Set(histories.map(\.id))
-    let laterVolumes = savedHistories.filter { !ids.contains($0.id) }.map { VolumeHistory($0.volume, kind: $0.kind) }
+    let laterVolumes = savedHistories.filter { !ids.contains($0.id) }.map { later -> VolumeHistory in
+      var history = VolumeHistory(later.volume, kind: later.kind)
+      history.isOrphaned = later.isOrphaned
+      return history
+    }
     let changed = (histories + laterVolumes).compactMap { history -> VolumeHistory? in
       let corrected = correct(history, saved: saved[history.id], at: now)
       return corrected == history ? nil : corrected

@@ -23,12 +23,14 @@ extension VolumeChange {
   private mutating func resolveCompanions(_ catalog: BackupCatalog) throws {
     let words = Set(companions).subtracting([volumeID])
     companions = []
-    guard action == .move || action == .restore, !words.isEmpty, let own = try catalog.history(of: volumeID)?.volume
+    guard action == .move || action == .restore, !words.isEmpty, let history = try catalog.history(of: volumeID)
     else { return }
+    let own = history.volume
     let isMove = action == .move
     companions = catalog.histories().filter { other in
       let config = other.volume.config
-      return config.id != own.config.id && config.nodeID == own.config.nodeID && !other.needsManagement
+      return config.id != own.config.id && config.nodeID == own.config.nodeID
+        && (!other.needsManagement || (other.isOrphaned && history.isOrphaned))
         && config.namespace == own.config.namespace
         && (words.contains(config.id) || (isMove && other.kind == .dynamic && words.contains(config.name)))
     }.map(\.id)
