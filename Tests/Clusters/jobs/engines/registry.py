@@ -25,7 +25,7 @@ def digest(data):
 
 
 class Registry:
-    def __init__(self, home):
+    def __init__(self, home, address="127.0.0.1"):
         self.home, self.blobs, self.editions = home, {}, {}
         self.resumption = threading.Event()
         self.gates, self.large = {}, {}
@@ -40,7 +40,7 @@ class Registry:
                     super().handle()
 
             def do_GET(self):
-                is_allowed = self.headers["Host"] != PRIVATE or self.headers["Authorization"] == LOGIN
+                is_allowed = self.headers["Host"] != f"{address}:5001" or self.headers["Authorization"] == LOGIN
                 status, kind, data = registry.answer(self.path) if is_allowed else REFUSAL
                 self.send_response(status)
                 for header in (("Content-Type", kind), ("Content-Length", len(data)),
@@ -56,7 +56,7 @@ class Registry:
                 pass
 
         for port in (5000, 5001):
-            server = http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler)
+            server = http.server.ThreadingHTTPServer((address, port), Handler)
             # An engine may hang up at any time.
             server.handle_error = lambda *_: None
             threading.Thread(target=server.serve_forever, daemon=True).start()
