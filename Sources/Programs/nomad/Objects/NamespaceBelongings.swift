@@ -10,17 +10,27 @@ struct NamespaceBelongings {
   /// One line for each kind that goes, and for each that stays.
   private var lost: [String] = [], kept: [String] = []
   private var policies: [String] = [], tokens: [String] = []
+  /// Whether the namespace has been deleted already, and only access to it is left.
+  private(set) var isRemnant = false
 
-  /// Finds nothing without ACLs, for a caller who may not delete it, and with Nomad's servers.
+  /// Finds nothing without ACLs, for a caller who may not delete it, and with Nomad's servers. Throws if the servers
+  /// would refuse the deletion.
   init(of name: String, _ client: APIClient) throws {
     self.name = name
     self.client = client
     self.client.namespace = name
-    guard name != "default", !client.token.isEmpty, try find("/v1/namespace/" + name.percentEncoded()) != nil,
-      let allTokens = try find("/v1/acl/tokens")?.array, let images = try find("/v1/images")
+    guard name != "default", !client.token.isEmpty, let allTokens = try find("/v1/acl/tokens")?.array,
+      let images = try find("/v1/images", in: "*")
     else { return }
-    lose("stopped jobs", try find("/v1/jobs")?.array?.map { $0.text("ID") } ?? [])
-    lose("images", images.rows("Images").map { $0.text("Name") })
+    guard try find("/v1/namespace/" + name.percentEncoded()) != nil else {
+      try findAccess(allTokens)
+      isRemnant = !lost.isEmpty
+      return
+    }
+    let jobs = try find("/v1/jobs")?.array ?? []
+    try requireUnused(jobs)
+    lose("stopped jobs", jobs.map { $0.text("ID") })
+    lose("images", images.rows("Images").filter { $0.text("Namespace") == name }.map { $0.text("Name") })
     lose("network grants of", try NetworkCommands.read(client).settings.jobs.filter { $0.namespace == name }.map(\.id))
     let grants = try find("/v1/var/settings", in: "ingress")?["Items"]?.text("domains").split(separator: " ") ?? []
     lose("domains", grants.filter { $0.hasSuffix("=" + name) }.map { String($0.prefix { $0 != "=" }) })
@@ -45,6 +55,25 @@ struct NamespaceBelongings {
   func endAccess() throws {
     for token in tokens { try client.delete("/v1/acl/token/" + token, []) }
     for policy in policies { try client.delete("/v1/acl/policy/" + policy.percentEncoded(), []) }
+  }
+
+  /// Names all that `NamespaceService` refuses a deletion for, since access ends before the servers are asked.
+  private func requireUnused(_ jobs: [JSONValue]) throws {
+    let running = jobs.filter { $0.text("Status") != "dead" }.map { $0.text("ID") }
+    let ending = try (find("/v1/allocations")?.array ?? []).filter {
+      !["complete", "failed", "lost"].contains($0.text("ClientStatus")) && !running.contains($0.text("JobID"))
+    }
+    let volumes = try ["host", "csi"].flatMap { try find("/v1/volumes", [("type", $0)])?.array ?? [] }
+    let variables = try find("/v1/vars")?.array ?? []
+    let lines = [
+      Self.line("running jobs (nomad job remove)", running),
+      Self.line("jobs whose tasks have not ended yet", ending.map { $0.text("JobID") }),
+      Self.line("volumes (nomad volume delete)", volumes.map { $0.text($0.text("Name").isEmpty ? "ID" : "Name") }),
+      Self.line("variables (nomad var purge)", variables.map { $0.text("Path") }),
+    ].joined()
+    guard !lines.isEmpty else { return }
+    let list = lines.map { "\n    " + $0.withoutControls() }.joined()
+    throw ClientError(text: "nothing was changed, because \(name) still has these:" + list)
   }
 
   private mutating func findAccess(_ allTokens: [JSONValue]) throws {
@@ -82,10 +111,10 @@ struct NamespaceBelongings {
   }
 
   /// Nil if it is absent, forbidden or not supported.
-  private func find(_ path: String, in namespace: String? = nil) throws -> JSONValue? {
+  private func find(_ path: String, _ query: [Parameter] = [], in namespace: String? = nil) throws -> JSONValue? {
     var client = client
     client.namespace = namespace ?? name
-    let response = try client.sendUnchecked("GET", path)
+    let response = try client.sendUnchecked("GET", path, query)
     guard ![400, 403, 404, 501].contains(response.status) else { return nil }
     guard response.status == 200 else { throw ClientError(response) }
     return try client.json(response)

@@ -207,9 +207,10 @@ enum ObjectCommands {
     return call.attempt("Error deleting namespace") {
       let belongings = try NamespaceBelongings(of: call.arguments[0], client)
       guard belongings.confirm(call) else { return 1 }
-      try client.delete("/v1/namespace/\(call.arguments[0].percentEncoded())", [])
-      call.console.print("Successfully deleted namespace \"\(call.arguments[0])\"!")
+      // In this order, an interruption leaves no token without its namespace, and a repeat finishes the work.
       try belongings.endAccess()
+      if !belongings.isRemnant { try client.delete("/v1/namespace/\(call.arguments[0].percentEncoded())", []) }
+      call.console.print("Successfully deleted namespace \"\(call.arguments[0])\"!")
       return 0
     }
   }
