@@ -73,6 +73,9 @@ extension Fetcher {
       if login != nil, error.exitCode == Self.responseFailure {
         failure.text += "; check the keys and the region, and that the source names one object and no folder"
       }
+      if request.isForTenant, error.exitCode == Self.connectFailure {
+        failure.text += "; hosts and other jobs are closed to this job until 'nomad network allow' opens them"
+      }
       throw failure
     }
     try checkResponseStatus()

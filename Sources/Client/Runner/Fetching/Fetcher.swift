@@ -57,6 +57,8 @@ struct Fetcher {
   private static let gzipWarning: Int32 = 2
   /// curl's exit code for a certificate that it cannot verify.
   static let certificateFailure: Int32 = 60
+  /// curl's exit code for a connection that could not be made.
+  static let connectFailure: Int32 = 7
 
   init(_ request: FetchRequest) throws(TaskFailure) {
     self.request = request
