@@ -4,6 +4,8 @@ import Base
 struct ImageOwners {
   /// No registry has this name. It begins the tags of pushed images, and of those that `nomad deploy` has built.
   static let privatePrefix = "nomadd.invalid/"
+  /// The tags that the `nomad` command sets on this machine. No push can make a node set one.
+  private static let localPrefix = privatePrefix + "local/"
   private static let countMax = 4096
 
   /// One for each image that has needed a job's login: its ID, and then the namespaces that have got it from its
@@ -30,9 +32,15 @@ struct ImageOwners {
     id.trimmingPrefix("sha256:").hasPrefix(name.trimmingPrefix("sha256:"))
   }
 
-  /// Whether the image was pushed to the cluster or built by `nomad deploy`, and no registry has given it.
+  /// Whether the engine knows the image in more than one repository, apart from those of pushed images.
+  static func hasSeveralSources(names: [String]) -> Bool {
+    Set(names.filter { !$0.hasPrefix(privatePrefix) }.map { DockerImage($0).repository }).count > 1
+  }
+
+  /// Whether the image was built by `nomad deploy` or pushed from this engine, and no registry has given it. The tag of
+  /// a pushed image that the node has loaded does not count, or a tenant could take any image by pushing a copy.
   static func isPrivate(id: String, tags: [String], digests: [String]) -> Bool {
     // The containerd store lists every image under its own ID, also one that no registry has.
-    tags.contains { $0.hasPrefix(privatePrefix) } && digests.allSatisfy { $0.hasSuffix(id) }
+    tags.contains { $0.hasPrefix(localPrefix) } && digests.allSatisfy { $0.hasSuffix(id) }
   }
 }

@@ -22,6 +22,7 @@ final class ImageStore {
     var isPushed = false
     /// `ImageOwners.isPrivate`, which holds whatever other tags the image has.
     var isPrivate = false
+    var hasSeveralSources = false
     /// The engine that has the image.
     let engine: EngineProfile
 
@@ -101,7 +102,9 @@ final class ImageStore {
   }
 
   private func record(_ image: LocalImage, of config: DockerConfig, for namespace: String) {
-    guard owners.record(image.id, for: namespace, withLogin: !config.password.isEmpty) else { return }
+    // A copy in a tenant's own registry must not take an image from those who have it under another name.
+    let isClaim = !config.password.isEmpty && !(isTenant(namespace) && image.hasSeveralSources)
+    guard owners.record(image.id, for: namespace, withLogin: isClaim) else { return }
     ownersFile.write(owners.lines.map { $0.joined(separator: " ") })
   }
 
@@ -117,12 +120,7 @@ final class ImageStore {
   func digest(of config: DockerConfig, for job: JobKey) async throws -> String {
     try await checkRegistry(of: config, for: job)
     let image = DockerImage(config.image)
-    let headers = try await findLogin(for: image, config, settings).headers
-    let path = "/distribution/\(image.name)/json"
-    let answer = try await callback {
-      engine.sendRequest("GET", path, headers: headers, within: .seconds(30), completion: $0).cancel
-    }
-    if let digest = answer.json?["Descriptor"]?["digest"]?.string { return digest }
+    if let digest = try await askRegistry(for: image, as: findLogin(for: image, config, settings)) { return digest }
     // Podman has no such endpoint, and a pull also says best what is wrong with a name.
     var config = config
     config.flags.insert("force_pull")
@@ -131,6 +129,15 @@ final class ImageStore {
       guard try await digests(of: image)?.isEmpty == true else { throw failure }
     }
     return try await digests(of: image)?.first ?? ""
+  }
+
+  /// The digest that the registry itself gives to this login; nil if it refuses, or the engine cannot ask it.
+  private func askRegistry(for image: DockerImage, as login: RegistryCredentials) async throws -> String? {
+    let path = "/distribution/\(image.name)/json"
+    let answer = try await callback {
+      engine.sendRequest("GET", path, headers: login.headers, within: .seconds(30), completion: $0).cancel
+    }
+    return answer.json?["Descriptor"]?["digest"]?.string
   }
 
   /// The digests under which the engine has pulled the image from its repository; nil if it lacks the image.
@@ -239,7 +246,8 @@ final class ImageStore {
       command: config?["Cmd"]?.array ?? [], healthCheck: config?["Healthcheck"]?["Test"]?.array ?? [],
       volumes: config?["Volumes"]?.object?.members.map(\.name) ?? [],
       isPushed: !tags.isEmpty && tags.allSatisfy { $0.hasPrefix(ImageOwners.privatePrefix) },
-      isPrivate: ImageOwners.isPrivate(id: id, tags: tags, digests: digests), engine: result.engine ?? .docker)
+      isPrivate: ImageOwners.isPrivate(id: id, tags: tags, digests: digests),
+      hasSeveralSources: ImageOwners.hasSeveralSources(names: tags + digests), engine: result.engine ?? .docker)
   }
 
   private func pull(
@@ -259,6 +267,17 @@ final class ImageStore {
     guard let fresh = try? await inspect(image), error == nil || !config.flags.contains("force_pull") else {
       let text = "Failed to pull `\(config.image)`: \(error ?? "image not found after the download")"
       throw TaskFailure(.driver, text, isFinal: false)
+    }
+    if isTenant(namespace), owners.needsPull(of: fresh.id, for: namespace) {
+      // Only the registry can say what a tag means, but the engine answers the pull of a digest from its own store.
+      var isGranted = error == nil
+      if isGranted, image.name.contains("@") {
+        isGranted = try await askRegistry(for: image, as: key.credentials) != nil
+      }
+      guard isGranted else {
+        let text = "the registry has not confirmed this job's access; check its auth block, or on Podman name a tag"
+        throw TaskFailure(.driver, "Failed to pull `\(config.image)`: \(text)", isFinal: false)
+      }
     }
     // An unreachable registry must not prevent using a local image, unless the job has asked for a fresh one.
     if let error { emitEvent("Image could not be updated; using the local one: \(error)") }

@@ -12,8 +12,7 @@ struct ImageBuild {
   /// False if it starts from an image of the same application, which `--pull` would look for in a registry.
   var mayPull = true
 
-  /// A node's agent lets no job name an image that has only such tags, and no tenant one that has any.
-  private static let repository = "nomadd.invalid/build:"
+  private static let repository = LocalEngine.privatePrefix + "build:"
 
   /// The tags with which `arguments` begin.
   var names: [String] {

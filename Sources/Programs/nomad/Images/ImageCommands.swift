@@ -43,7 +43,18 @@ enum ImageCommands {
 
   private static func push(_ name: String, _ client: APIClient, _ call: Invocation) throws -> Int32 {
     let known = try images(client)
-    let digest = try send(SavedImage(archive(of: name, call), name: name, known: known), client, call)
+    let source = call.flags.isGiven(.input) ? nil : try source(of: name, call)
+    let spool = try source.map { try $0.engine.save($0.name) } ?? archive(call)
+    let digest = try send(SavedImage(spool, name: name, known: known), client, call)
+    let key = client.namespace + "/" + name
+    if let source {
+      if try isOperator(client), !source.engine.markPrivate(source.name, key: key) {
+        call.console.error("Warning: '\(source.engine.program) tag' has failed; on a node, tenants can run \(name).")
+      }
+    } else if case let engines = LocalEngine.installed(call), !engines.isEmpty, try isOperator(client) {
+      // An archive need not have come from this machine, so a failure is usual.
+      for engine in engines { _ = engine.markPrivate("sha256:" + digest, key: key) }
+    }
     let isSame = known.contains { $0.name == name && $0.isCurrent && $0.blobs.first?.digest == digest }
     call.console.print(isSame ? "    It is the same build as before." : "    'nomad job run' releases it.")
     return 0
@@ -65,13 +76,22 @@ enum ImageCommands {
     return digest
   }
 
-  private static func archive(of name: String, _ call: Invocation) throws -> Spool {
+  /// False for a token that may be a tenant's, whose push must not take an image from others.
+  private static func isOperator(_ client: APIClient) throws -> Bool {
+    guard !client.token.isEmpty, !["", "default"].contains(client.namespace) else { return true }
+    let response = try client.sendUnchecked("GET", "/v1/acl/token/self")
+    return try response.status == 200 && client.json(response).text("Type") == "management"
+  }
+
+  private static func archive(_ call: Invocation) throws -> Spool {
     if call.flags.string(.input) == "-" { return try LocalEngine.archiveFromStandardInput(call) }
-    if call.flags.isGiven(.input) {
-      do { return try openSpool(call.system.absolute(call.flags.string(.input))) } catch {
-        throw ClientError(text: error.text)
-      }
+    do { return try openSpool(call.system.absolute(call.flags.string(.input))) } catch {
+      throw ClientError(text: error.text)
     }
+  }
+
+  /// The engine that has the image, and what it calls it.
+  private static func source(of name: String, _ call: Invocation) throws -> (engine: LocalEngine, name: String) {
     var engines = LocalEngine.installed(call)
     // Podman calls what it has built `localhost/myapp`.
     let prefix = call.arguments[0].hasPrefix("localhost/") ? "localhost/" : ""
@@ -81,7 +101,7 @@ enum ImageCommands {
       throw ClientError(text: "neither docker nor podman is installed; name an archive with -input")
     }
     call.console.print("==> Reading \(name) from \(engine.program)")
-    return try engine.save(prefix + name)
+    return (engine, prefix + name)
   }
 
   private static func list(_ client: APIClient, _ call: Invocation) throws -> Int32 {

@@ -6,6 +6,9 @@ struct LocalEngine {
   let program: String
   private let call: Invocation
 
+  /// A node's agent lets no job name an image that has only such tags, and no tenant one that has any.
+  static let privatePrefix = "nomadd.invalid/local/"
+
   /// Those on the `PATH`.
   static func installed(_ call: Invocation) -> [LocalEngine] {
     let folders = (call.environment("PATH") ?? "").split(separator: ":")
@@ -37,6 +40,13 @@ struct LocalEngine {
   func id(of name: String) throws -> String? {
     let run = try call.capture([program, "image", "inspect", "--format", "{{.Id}}", name], isQuiet: true)
     return try run.lines.last.map { String($0.trimmingPrefix("sha256:")) }
+  }
+
+  /// Keeps tenants from the image, in case this machine is a node. `key` tells the tag from those of other images.
+  /// Returns false if the engine lacks the image, or fails.
+  func markPrivate(_ image: String, key: String) -> Bool {
+    let tag = Self.privatePrefix + "push:" + ApplicationSecrets.hash(key).prefix(32)
+    return (try? call.capture([program, "tag", image, tag], isQuiet: true).code) == 0
   }
 
   /// The image stays if it has another tag.

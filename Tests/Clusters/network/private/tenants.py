@@ -146,7 +146,7 @@ def a_download_reaches_only_what_is_public(site):
     text = "".join(container(name, task=f'artifact {{ source = "http://{url}" }}') for name, url in sources.items())
     site.submit("fetch", text)
     site.submit("fetch", text, "default")
-    site.await_outcomes("fetch", dict.fromkeys(closed, "Failed to connect") | {"outside": "Task started"})
+    site.await_outcomes("fetch", dict.fromkeys(closed, "nomad network allow") | {"outside": "Task started"})
     site.await_outcomes("fetch", dict.fromkeys(sources, "Task started"), "default")
     site.host.run("nomad job stop -detach -purge fetch")
 
@@ -167,20 +167,40 @@ def a_tenant_runs_no_image_of_another_namespace(site):
     site.host.run("cd app && nomad deploy")
     expect("app-web" in site.host.run("docker images"), False)
     expect_in(site.host.run("cd app && nomad deploy"), "nothing has changed")
-    built = site.host.run("docker images -q nomadd.invalid/build").split()[0]
+    built = site.host.run("docker images -q nomadd.invalid/local/build").split()[0]
     # The operator may give it a name too.
     site.host.run(f"docker tag {built} named:1")
     dangling = site.host.run("printf 'FROM busybox:1\\nENV A=b\\n' | docker build -q -").split()[-1]
     private, login = f"{PRIVATE}/private:1", f'auth {{\nusername = "{USER}"\npassword = "{PASSWORD}"\n}}'
     site.submit("private", container("private", private, login), "default")
     site.await_outcomes("private", {"private": "Task started"}, "default")
+    pinned = site.host.run(f"docker inspect -f '{{{{index .RepoDigests 0}}}}' {private}").strip()
+    for name, push in (("pushed", "nomad image push"), ("piped", "docker save piped:1 | nomad image push -input -")):
+        site.host.run(f"printf 'FROM busybox:1\\nENV A={name}\\n' | docker build -qt {name}:1 - && {push} {name}:1")
     refused = {"built": ("app-web:1", "Failed to pull"), "named": ("named:1", "is a pushed image"),
                "id": (dangling[:11], "is a pushed image"), "private": (private, "Failed to pull"),
-               "local": (f"localhost:{DAEMON}/a:1", "closed to this job")}
+               "pushed": ("pushed:1", "is a pushed image"), "piped": ("piped:1", "is a pushed image"),
+               "digest": (pinned, "Failed to pull"), "local": (f"localhost:{DAEMON}/a:1", "closed to this job")}
     site.submit("images", "".join(container(name, image) for name, (image, _) in refused.items()))
     site.await_outcomes("images", {name: text for name, (_, text) in refused.items()})
-    site.submit("login", container("login", private, login))
-    site.await_outcomes("login", {"login": "Task started"})
+    site.submit("after", container("after", private))
+    site.await_outcomes("after", {"after": "Failed to pull"})
+    for name, image in (("pinned", pinned), ("login", private)):
+        site.submit(name, container(name, image, login))
+        site.await_outcomes(name, {name: "Task started"})
+
+
+@STEPS.add
+def a_tenants_copy_takes_no_image_from_others(site):
+    site.host.run("printf 'FROM busybox:1\\nENV A=shared\\n' | docker build -qt shared:1 -")
+    # The second name is chosen to look like the tag of a build.
+    for name in ("shared", "local/build"):
+        site.host.run(f"docker tag shared:1 {name}:2")
+        site.nomad(f"image push {name}:2")
+    site.submit("copy", container("a", "shared:2") + container("b", "local/build:2"))
+    site.await_outcomes("copy", dict.fromkeys("ab", "Task started"))
+    site.submit("shared", container("shared", "shared:1"))
+    site.await_outcomes("shared", {"shared": "Task started"})
 
 
 @STEPS.add
@@ -243,12 +263,18 @@ def a_later_namespace_of_the_same_name_starts_empty(site):
     site.submit("talker", container("talker").replace('["sleep", "9999"]', talking))
     eventually(lambda: expect(remains(), [True] * 7), 60, 1)
     former = site.token
+    site.nomad("var put kept a=b")
+    refusal = site.host.run("nomad namespace delete -yes acme 2>&1", 1)
+    expect_in(refusal, "nothing was changed", "running jobs", "talker", "acme--data", "purge): kept")
+    expect("stopped jobs" in refusal, False)
+    site.nomad("var purge kept")
     for job in site.host.api("/v1/jobs?namespace=acme"):
         site.nomad(f"job stop -detach {job['ID']}")
     volume, = site.host.api("'/v1/volumes?type=host&namespace=acme'")
     site.nomad(f"volume delete -type host {volume['ID']}")
-    expect_in(site.host.run("nomad namespace delete acme", 1, answer="n\n"), "Nothing was changed")
-    printed = eventually(lambda: site.host.run("nomad namespace delete -yes acme"), 90, 1)
+    eventually(lambda: expect_in(site.host.run("nomad namespace delete acme", 1, answer="n\n"), "These go"), 90, 1)
+    site.nomad("job status")
+    printed = site.host.run("nomad namespace delete -yes acme")
     expect_in(printed, "talker", "own:1", "grants of: spare", "domains: acme.example.com", "tokens: ada", "acme--data")
     site.host.run("nomad namespace apply acme")
     site.invite()
@@ -257,6 +283,16 @@ def a_later_namespace_of_the_same_name_starts_empty(site):
     expect("spare" in site.host.run("nomad network status"), False)
     expect("acme" in site.host.run("nomad var get -namespace ingress -item domains settings"), False)
     site.token = former
+    expect_in(site.nomad("job status", 1), "403")
+
+
+@STEPS.add
+def a_deletion_ends_the_access_that_has_outlived_its_namespace(site):
+    site.invite()
+    site.host.run("nomad operator api -X DELETE /v1/namespace/acme </dev/null")
+    expect_in(site.host.run("nomad namespace delete -yes acme"), "tokens: ada")
+    expect_in(site.host.run("nomad namespace delete -yes acme 2>&1", 1), "namespace not found")
+    site.host.run("nomad namespace apply acme")
     expect_in(site.nomad("job status", 1), "403")
 
 
