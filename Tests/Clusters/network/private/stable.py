@@ -223,8 +223,8 @@ def while_rules_cannot_be_loaded_the_former_stay_and_no_task_starts(shop):
     host = shop.first
     host.run("cat >/run/bin/nft && chmod +x /run/bin/nft", answer='#!/bin/sh\n[ $1 != -f ] && exec /usr/sbin/nft "$@"')
     try:
-        # A new registration is a reason for new rules.
-        shop.release("-detach", db=group("db", on="second"))
+        # Other changes need no program, but a service's fifth instance needs new rules.
+        shop.release("-detach", db=group("db", lines="count = 5", on="second"))
         eventually(lambda: expect_in(host.run("nomad status"), "nft has failed"), 60, 1)
         host.run("docker kill $(docker ps -qf name=^bridged-)")
         eventually(lambda: expect_in(str(host.api("/v1/job/shop/allocations")), "private network: "), 30, 1)
