@@ -8,9 +8,11 @@ import Workload
 extension NodeCall {
   /// Calls the node over its connection here, or else through the server that has one. `finish` runs exactly once, and
   /// never before this method returns. By then this server may no longer lead. `within` replaces the usual time
-  /// to wait for the answer, which is 15 seconds more than `patience`.
+  /// to wait for the answer, which is 15 seconds more than `patience`. Finding the server takes seconds if another is
+  /// silent, so `isStillWanted` is asked afterwards.
   func send(
     _ request: Request, to node: NodeID, within: Interval? = nil, _ core: inout ServerCore, _ effects: inout Effects,
+    isStillWanted: (@Sendable (ServerCore) -> Bool)? = nil,
     then finish: @escaping Continuation<Result<Reply, NodeFailure>>
   ) {
     var request = request
@@ -27,7 +29,9 @@ extension NodeCall {
       return
     }
     let relay: Continuation<ConnectionLookups.Connection?> = { server, found, effects in
-      guard let address = found?.server, let relayed = RPCMethod(rawValue: "Client" + method.name) else {
+      guard let address = found?.server, let relayed = RPCMethod(rawValue: "Client" + method.name),
+        isStillWanted?(server.core) != false
+      else {
         return finish(&server, .failure(.notConnected), &effects)
       }
       server.core.call(relayed, to: address, within: limit, body, &effects, then: answered)

@@ -148,7 +148,12 @@ struct RebootService: Service {
   ) {
     orderDue = core.now.instant + Self.orderInterval
     if !hasOfferedLeadership, offerLeadership(leaving: host, &core, &effects) { return hasOfferedLeadership = true }
-    NodeCall.reboot.send(RebootOrder(ending: host.bootID), to: id, &core, &effects) { [progressAt] server, answer, _ in
+    let isSafe: @Sendable (ServerCore) -> Bool = { core in
+      core.region.isEstablished
+        && core.replica.state.node(id).map { RebootServers(core.region).obstacle(toOrdering: $0) == nil } == true
+    }
+    NodeCall.reboot.send(RebootOrder(ending: host.bootID), to: id, &core, &effects, isStillWanted: isSafe) {
+      [progressAt] server, answer, _ in
       // A call that fails is repeated, because the shutdown itself may have cut it off.
       guard case .success(let reply) = answer, server.reboots.progressAt == progressAt else { return }
       server.reboots.orderDue = server.core.now.instant + .hours(48)
