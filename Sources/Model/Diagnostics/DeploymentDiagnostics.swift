@@ -54,9 +54,7 @@ struct DeploymentDiagnostics {
   private func groupsAhead(of version: UInt64) -> [JobGroup] {
     guard let details = observed.job.details, let older = details.versions.first(where: { $0.version == version })
     else { return [] }
-    return details.job.groups.filter { group in
-      !details.job.specification.order.isStep(group.name) && older.groups.contains(where: group.takesDataForward)
-    }
+    return details.job.groups.ahead(of: older.groups).map(\.newer)
   }
 
   private func keptImages(since version: UInt64) -> String {

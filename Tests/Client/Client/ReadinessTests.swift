@@ -99,7 +99,7 @@ import Workload
       tasks: [("main", [("Driver", "docker"), ("Config", ["image": "app"])])],
       group: [
         ("Update", update), ("Meta", ["nomadd_ready": "true"]), ("Networks", [["ReservedPorts": [port]]]),
-        ("Services", [["Name": "web", "PortLabel": "http", "Tags": tags, "Checks": [check]]]),
+        ("Services", [["Name": "web", "PortLabel": isRouted ? "http" : "", "Tags": tags, "Checks": [check]]]),
       ])
     allocation.deployment = "22222222-474b-6b28-1f65-17cab3dfe365"
     allocation.ports = [["Label": "http", "Value": 2000, "To": 80, "HostIP": "10.0.0.5"]]
@@ -111,6 +111,12 @@ import Workload
     local.loopbackPorts = [80]
     #expect(verdict(player, local).contains("where it is \(isRouted ? "routed" : "published") (only on localhost"))
     #expect(verdict(player, finding([80])) == "healthy")
+  }
+
+  @Test func `looks that fail do not undo what one has found`() throws {
+    var player = try start(isRouted: true)
+    player.show(finding([81]), seconds: 2)
+    #expect(verdict(player, ReadinessFinding()).hasSuffix("where it is routed (but on 81)"))
   }
 
   @Test func `ordinary instances, and groups that have turned checks off, are not judged`() throws {

@@ -31,6 +31,7 @@ PROGRAMS = {
 REGISTRY = """import pathlib, signal, registry
 served = registry.Registry(pathlib.Path.cwd())
 served.add_folder("library/postgres", "postgres", Cmd=["/bin/database"], Env=["PGDATA=/var/lib/postgresql/data"])
+served.absent = {"library/traefik", "goacme/lego"}  # The engine has them.
 served.add_folder("library/busybox", "shop/root")
 served.add_folder("library/nginx", "shop/root", Cmd=["httpd", "-f"], StopSignal="SIGKILL")
 pathlib.Path("serving").touch()

@@ -122,7 +122,7 @@ import Testing
       volumes: {site: {}, own: {}}
       """, ["a.conf": "location / { fastcgi_pass php:9000; } # proxy_pass worker:1"])
     #expect(converted.groups.map { $0["Update"]?["Canary"]?.integer == 1 } == [true, has, false])
-    #expect(converted.text.contains("private_9000") == has)
+    #expect(converted.text.contains("private_9000"))
     #expect(converted.result.notes.contains { $0.contains("stops it first") } == (keys == "volumes: ['own:/a']"))
     #expect(!has || !converted.text.contains("single-writer"))
   }

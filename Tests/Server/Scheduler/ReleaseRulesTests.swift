@@ -78,6 +78,7 @@ import Workload
   private func finish() {
     for _ in 0..<10 { judge() }
     for allocation in all where allocation.desiredStatus != .run { player.cluster.report(allocation.id, .complete) }
+    player.cluster.wait(2)
     #expect(deployment?.status == .successful && player.cluster.obstacle == nil)
   }
 
@@ -114,6 +115,17 @@ import Workload
     #expect(live == "app2 cache1 web1")
     judge()
     #expect(live == "app2" && deployment?.status == .successful)
+  }
+
+  @Test func `a removed group outlasts the old instances that may need it`() throws {
+    try run(web(1, count: 1), group("cache", 1))
+    finish()
+    try run(web(2, count: 1))
+    judge()
+    player.cluster.wait(20)
+    #expect(live == "cache1 web2")
+    finish()
+    #expect(live == "web2")
   }
 
   @Test(arguments: [data, port])
@@ -170,6 +182,17 @@ import Workload
     if isHealthy { judge("web", isHealthy: false) }
     finish()
     #expect(live == "cache1 db\(isHealthy ? 2 : 1) web1" && player.cluster.job(JobKey(id: "j"))?.isRollback == true)
+  }
+
+  @Test func `a neighbour on the same volume is not taken for a group's former self`() throws {
+    func groups(_ all: JSONValue...) -> [JobGroup] { all.compactMap(\.object).map { JobGroup($0) } }
+    let (db, backup) = (group("db", 1, Self.data), group("backup", 7, Self.data))
+    #expect(
+      groups(db, backup).ahead(of: groups(db, backup)).isEmpty && groups(db, backup).ahead(of: groups(db)).isEmpty)
+    var rebuilt = groups(db)
+    rebuilt[0].changeEach(\.tasks) { $0.meta[ImageReference.metaKey] = "other" }
+    #expect(rebuilt.ahead(of: groups(db)).count == 1)
+    #expect(groups(group("db", 2, Self.data), backup).ahead(of: groups(backup, db)).map(\.older.name) == ["db"])
   }
 
   @Test func `the former migration does not run again on a database that keeps its image`() throws {

@@ -144,7 +144,7 @@ enum FieldGuard: CaseIterable {
       """
     case .text:
       """
-      Job Name Type Status StatusDescription DispatchIdempotencyToken Payload NomadTokenID SubmittedBy
+      Job Name Type Status StatusDescription DispatchIdempotencyToken Payload NomadTokenID SubmittedBy Origin
       TaskGroup Name
       Task Name Kind
       Port Label

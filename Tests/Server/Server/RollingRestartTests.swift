@@ -60,10 +60,10 @@ import Workload
 
   @Test func `scalings push no release out of the history`() throws {
     try register()
-    for count in 2...9 {
-      let open = try #require(server.state.latestDeployment(of: web))
-      _ = try server.call(.deploymentFail, ["DeploymentID": .string("\(open.id)")])
-      _ = try server.call(.jobScale, ["JobID": "web", "Target": ["Group": "g"], "Count": .integer(Int64(count + 10))])
+    for count: JSONValue in [2, 1, 2, 1, 2, 1, 2, 1] {
+      try finishDeployment()
+      _ = try server.call(.jobScale, ["JobID": "web", "Target": ["Group": "g"], "Count": count])
+      server.pass(.seconds(1))
     }
     #expect(server.state.versions(of: web).map(\.version) == [8, 7, 6, 5, 4, 3, 0])
   }

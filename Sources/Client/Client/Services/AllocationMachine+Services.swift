@@ -239,7 +239,7 @@ extension AllocationMachine {
   /// that is migrated, rescheduled or added waits until its health is decided. Members of a cluster that look each
   /// other up wait only while they start, because they may have to find each other before any of them passes.
   private func needsProbation(at now: Instant) -> Bool {
-    guard allocation.health?.isHealthy != true, !allocation.isAlone(in: group, of: job) else { return false }
+    guard allocation.health?.isHealthy != true, !allocation.isListedAtOnce(in: group, of: job) else { return false }
     if isSuccessor, allocation.deploymentID != nil { return true }
     guard joinsOthers, health != nil else { return false }
     if serviceNamesInTemplates.isDisjoint(with: services.defined.map(\.name)) { return true }
@@ -363,9 +363,10 @@ extension AllocationMachine {
 }
 
 extension Allocation {
-  /// Whether nothing serves in this allocation's place, so that it is found as at the job's first start. The checks of
-  /// several groups may need each other.
-  fileprivate func isAlone(in group: JobGroup, of job: Job) -> Bool {
+  /// Whether it is found before its checks pass, as at the job's first start, because the checks of several groups may
+  /// need each other. That costs no request if nothing serves in its place, or if callers prefer all others to it.
+  fileprivate func isListedAtOnce(in group: JobGroup, of job: Job) -> Bool {
+    if isOnStandby { return true }
     guard group.count == 1, job.type == .service, health?.isCanary != true else { return false }
     func names(_ group: JobGroup) -> [String] { (group.services + group.tasks.flatMap(\.services)).map { $0.name } }
     let own = Set(names(group))

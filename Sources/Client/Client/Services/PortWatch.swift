@@ -72,6 +72,10 @@ struct PortWatch: Sendable {
   private static func limit(for service: ResolvedService, in machine: AllocationMachine) -> Interval {
     let isChecked = service.checks.contains { $0.countsForHealth && $0.request.port == service.port }
     let isFirst = !machine.joinsOthers && machine.tasks.allSatisfy { $0.state.restarts == 0 }
+    // As in Compose, the name exists from the start: a web server in front of it refuses to start without it.
+    if isFirst, machine.group.releaseRules != nil, !service.hasTraefikTags, machine.recovery != .afterReboot {
+      return .zero
+    }
     let given = machine.group.update?.healthyDeadline.bounded ?? .zero
     let healthyDeadline = given > .zero ? given : .minutes(5)
     if isChecked { return isFirst ? CheckHistory.startGrace : healthyDeadline }

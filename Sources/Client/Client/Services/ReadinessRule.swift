@@ -35,7 +35,7 @@ struct ReadinessRule {
     let ports = isRequested ? machine.group.networks.flatMap { $0.reservedPorts + $0.dynamicPorts } : []
     let isPublic = ports.filter { $0.hostNetwork == PrivateNetwork.publicHostNetwork && $0.to > 0 }
     published = Set(isPublic.map { UInt16(clamping: $0.to) })
-    if hasCheck, published.isEmpty, !services.contains(where: \.isRouted) { return nil }
+    if hasCheck, published.isEmpty, services.isEmpty { return nil }
     if services.isEmpty, machine.tasks.allSatisfy({ DriverCapabilities(of: $0.task.driver).runsOnHost }) { return nil }
   }
 
@@ -76,6 +76,10 @@ struct ReadinessRule {
     }
     if let service = services.first(where: { $0.isRouted && open.isDisjoint(with: $0.socketPorts) }) {
       return absence(of: service.socketPorts, where: "it is routed")
+    }
+    if isRequested, let service = services.first(where: { !$0.hasTraefikTags && open.isDisjoint(with: $0.socketPorts) })
+    {
+      return absence(of: service.socketPorts, where: "its service is")
     }
     // Files often publish further ports that are open only at times, as for a debugger.
     if !services.contains(where: \.isRouted), !published.isEmpty, open.isDisjoint(with: published) {
@@ -122,6 +126,8 @@ struct ReadinessRule {
 }
 
 extension ResolvedService {
+  var hasTraefikTags: Bool { tags.contains { $0.lowercased().hasPrefix("traefik.") } }
+
   /// Whether its tags have Traefik send requests to its port.
   fileprivate var isRouted: Bool {
     let labels = tags.map { $0.lowercased() }.filter { $0.hasPrefix("traefik.") }

@@ -22,6 +22,8 @@ struct ReadinessWatch: Sendable {
     var answeredAt: Instant?
     var finding: ReadinessFinding?
     var record: ReadinessRecord?
+    /// How many looks have not found out which ports are open.
+    var blindCount = 0
   }
 
   private var probes: [String: Probe] = [:]
@@ -35,6 +37,7 @@ struct ReadinessWatch: Sendable {
   private static let recordingTime = Interval.minutes(5)
   /// How long a task starts before an event says what it lacks.
   private static let patience = Interval.seconds(10)
+  private static let blindCountMin = 3
   /// Docker's default, for an image that states no timeout.
   private static let imageCheck = CheckRequest(kind: .script, host: "", port: 0, timeout: .seconds(30))
 
@@ -45,6 +48,11 @@ struct ReadinessWatch: Sendable {
   mutating func take(_ finding: ReadinessFinding, of task: String, at now: Instant) {
     guard probes[task]?.askedAt.take() != nil else { return }
     probes[task]?.answeredAt = now
+    if finding.ports == nil {
+      // One look can fail, as on a busy host or at an exit, and must not pass for a runtime that hides its ports.
+      probes[task]?.blindCount += 1
+      guard probes[task]?.finding?.ports == nil, probes[task]?.blindCount ?? 0 >= Self.blindCountMin else { return }
+    }
     probes[task]?.finding = finding
   }
 

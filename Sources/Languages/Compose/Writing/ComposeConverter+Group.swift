@@ -3,8 +3,8 @@ import Base
 /// The group of a service, and the task that fills its volumes.
 extension ComposeConverter {
   func writeGroup(_ service: ComposeService, to group: inout JobText) throws {
-    // With a port, a canary gets no requests and is not promoted until it listens.
-    let watched = service.hasCanary && service.check.isEmpty ? service.backendPort : nil
+    // Visitors come to this port through the application's own web server, so it must accept connections.
+    let watched = service.isOnHost ? nil : service.backendPort
     let own = service.endpoints.isEmpty ? [watched].compactMap { $0 } : service.endpoints.map(\.port)
     let ports =
       own.map { ComposePort(target: $0, published: service.isOnHost ? $0 : nil, isPublic: false) } + service.ports
@@ -29,8 +29,9 @@ extension ComposeConverter {
     }
 
     group.set("count", service.count == 1 ? nil : service.count)
-    // The only instance has no other to hand its visitors to.
-    group.set("shutdown_delay", service.hasCanary || (!own.isEmpty && service.count > 1) ? "5s" : "1s")
+    // The proxies need time to turn to other instances. An own web server keeps its connections until the stop.
+    let handsOver = !service.endpoints.isEmpty && (service.hasCanary || service.count > 1)
+    group.set("shutdown_delay", handsOver ? "5s" : "1s")
     group.set("meta", map: try release.meta() + aliases.map { ("alias\($0.offset)", $0.element) })
     try release.write(to: &group)
     group.block("network") { network in

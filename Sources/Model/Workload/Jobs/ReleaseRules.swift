@@ -37,9 +37,26 @@ extension JobGroup {
   /// The images of its main tasks.
   public var images: [String] { self.tasks.filter { $0.lifecycle == nil }.compactMap { $0.config["image"]?.string } }
 
+  /// The digests of its pushed images, whose names stay the same from build to build.
+  private var builds: [String?] { self.tasks.filter { $0.lifecycle == nil }.map { $0.meta[ImageReference.metaKey] } }
+
   /// Whether it has a program that `older` lacks write to one of that group's volumes. It may have converted the files.
-  public func takesDataForward(from older: JobGroup) -> Bool {
-    releaseRules != nil && images != older.images && !writtenVolumes.isDisjoint(with: older.writtenVolumes)
+  func takesDataForward(from older: JobGroup) -> Bool {
+    releaseRules != nil && (images != older.images || builds != older.builds)
+      && !writtenVolumes.isDisjoint(with: older.writtenVolumes)
+  }
+}
+
+extension [JobGroup] {
+  /// The groups of this version that take data forward, each with what it was in an `older` one: the group of its name,
+  /// or else a removed one with its volume. Steps are left out, since they do not stay with the data.
+  public func ahead(of older: [JobGroup]) -> [(newer: JobGroup, older: JobGroup)] {
+    let (order, olderOrder) = (GroupOrder(self), GroupOrder(older))
+    let removed = older.filter { group in !contains { $0.name == group.name } && !olderOrder.isStep(group.name) }
+    return filter { !order.isStep($0.name) }.compactMap { group in
+      let former = older.first { $0.name == group.name }.map { [$0] } ?? removed
+      return former.first(where: group.takesDataForward).map { (group, $0) }
+    }
   }
 }
 

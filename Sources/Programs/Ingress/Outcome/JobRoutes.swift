@@ -16,7 +16,7 @@ package struct JobRoutes {
   private var settings: IngressSettings?
   /// The services of the namespace that the ingress accepted before the job was submitted. If one is refused
   /// afterwards, that is reported too, because the job may have changed a middleware that the service uses.
-  private var accepted: Set<String> = []
+  private var accepted: Set<[String]> = []
   /// Whether the job or the version that it replaces has Traefik tags.
   private let hasTags: Bool
 
@@ -33,7 +33,9 @@ package struct JobRoutes {
         return nil
       }
       let names = try IngressStatus.report(client).names.filter { [namespace] entry in entry.namespace == namespace }
-      accepted = Set(names.map(\.service)).subtracting(names.filter { $0.state == .refused }.map(\.service))
+      let refused = names.filter { $0.state == .refused }
+      accepted = Set(names.filter(\.isRouted).map { [$0.job, $0.service] }).subtracting(
+        refused.map { [$0.job, $0.service] })
       settings = try client.settings()
     } catch {
       guard (error as? ClientError)?.isPermissionDenied == true,
@@ -175,7 +177,7 @@ package struct JobRoutes {
   /// and has no service either if the issuer could not read the whole namespace.
   private func isAboutJob(_ entry: IngressReport.Entry) -> Bool {
     guard entry.namespace == namespace else { return false }
-    if entry.state == .refused, accepted.contains(entry.service) { return true }
+    if entry.state == .refused, accepted.contains([entry.job, entry.service]) { return true }
     guard entry.job.isEmpty else { return entry.job == job.id && expectsInstances(of: entry.service) }
     return entry.service.isEmpty || Self.requests(of: job).contains { $0.service == entry.service }
   }

@@ -42,7 +42,8 @@ enum JobRemoveCommand {
     let deletesData = try data.isEmpty || ask(about: data, of: name, call)
 
     guard try record.write(client) else { throw ClientError.overtaken }
-    if job != nil {
+    if let job {
+      if !deletesData, !job.order.isEmpty { try stopInOrder(path, client, call) }
       try client.delete(path, [("purge", "true")])
       call.console.print("Removed the job \(name).")
     }
@@ -73,6 +74,16 @@ enum JobRemoveCommand {
     }
     guard answer.isEmpty || answer == name else { throw ClientError(text: "that is not its name; nothing was changed") }
     return answer == name
+  }
+
+  /// A purge would end all groups at once, and their names with them, while a worker may have a result to store.
+  private static func stopInOrder(_ path: String, _ client: APIClient, _ call: Invocation) throws {
+    try client.delete(path, [])
+    for _ in 0..<Self.stopSecondsMax * 2 {
+      let all = try client.list(path + "/allocations", of: AllocationView.self)
+      guard all.contains(where: { $0.clientStatus == "running" }) else { return }
+      call.system.pause(500)
+    }
   }
 
   private static func awaitRelease(of volume: VolumeView, _ client: APIClient, _ call: Invocation) throws {

@@ -14,11 +14,15 @@ enum ReleaseRoom {
         && (changed.contains(group.name) || !plan.unbuilt.isEmpty)
     }
     guard !groups.isEmpty else { return [] }
-    // The builds are not known yet, so a restart stands for the change.
-    job.markRestart(of: Set(groups.map { $0.name }), as: UInt64(clamping: current.version) &+ 1)
+    // The builds are not known yet, so another change stands for them.
+    let names = groups.map { $0.name }
+    job.changeEach(\.groups) { if names.contains($0.name) { $0.meta["nomadd_rehearsal"] = "true" } }
     let body: RequestBody<JobRequestField> = [.job: .object(job.tree)]
-    let updates = try client.json(client.put(plan.running.path + "/plan", [], body))["Annotations"]?["DesiredTGUpdates"]
-    return groups.filter { updates?[$0.name]?.integer("Canary") ?? 0 < $0.count }.map {
+    let answer = try client.json(client.put(plan.running.path + "/plan", [], body))
+    // The servers refuse a release that fits nowhere, and say why.
+    guard answer["FailedTGAllocs"]?.object?.members.isEmpty != false else { return [] }
+    let updates = answer["Annotations"]?["DesiredTGUpdates"]
+    return groups.filter { (1..<$0.count).contains(Int(clamping: updates?[$0.name]?.integer("Canary") ?? 0)) }.map {
       "\($0.name): there is no room for \($0.count) more instances, so they are replaced in turn, and versions will mix"
     }
   }

@@ -310,13 +310,12 @@ struct ImpactWarnings {
   /// One warning for each service whose volume would get an earlier image from a registry. An application's own
   /// builds go back with every rollback, which asks nothing.
   static func downgrades(from current: JobView, to target: JobView) -> [String] {
-    let older = target.taskGroups.compactMap(\.json.object).map { JobGroup($0) }
-    return current.taskGroups.filter { !current.order.isStep($0.name) && $0.tasks.allSatisfy(\.pushedBuild.isEmpty) }
-      .compactMap(\.json.object).map { JobGroup($0) }.compactMap { group in
-        guard let image = older.first(where: group.takesDataForward)?.images.first else { return nil }
-        return "\(group.name) goes back to \(image.prefix { $0 != "@" }), which may refuse the files of its present "
-          + "image. If so, only 'nomad volume restore' or a release of the newer image brings it back."
-      }
+    func groups(_ job: JobView) -> [JobGroup] { job.taskGroups.compactMap(\.json.object).map { JobGroup($0) } }
+    let built = current.taskGroups.filter { !$0.tasks.allSatisfy(\.pushedBuild.isEmpty) }.map(\.name)
+    return groups(current).ahead(of: groups(target)).filter { !built.contains($0.newer.name) }.map { newer, older in
+      "\(newer.name) goes back to \(older.images.first?.prefix { $0 != "@" } ?? ""), which may refuse the files of its "
+        + "present image. If so, only 'nomad volume restore' or a release of the newer image brings it back."
+    }
   }
 
   /// Warns of the effects of reverting the job at the API path `path`, unless the servers will refuse the version.

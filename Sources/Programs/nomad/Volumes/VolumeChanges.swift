@@ -167,14 +167,18 @@ struct VolumeChanges {
     for volume in volumes.filter({ $0.kind == "dynamic" }).map(\.volume) {
       let client = client(in: volume.namespace)
       for user in try client.get(VolumeKind.host.path(volume.id), as: VolumeView.self).allocations
-      where user.isLiveAllocation && user.clientStatus == "running" {
+      where user.isLiveAllocation {
         let job = JobKey(namespace: volume.namespace, id: user.jobID)
-        running.insert(job)
+        if user.clientStatus == "running" { running.insert(job) }
         guard passingChecks else { continue }
         // A host that does not answer has nothing that passes.
-        let checks = try? client.withShortTimeouts.get("/v1/client/allocation/\(user.id)/checks").object?.members
-        let passes = checks?.allSatisfy { $0.value.text("Status") == "success" || $0.value.text("Mode") == "readiness" }
-        if passes != true { failing.insert(job) }
+        let checks = try? client.withShortTimeouts.get("/v1/client/allocation/\(user.id)/checks")
+        let results = (checks?.object?.members ?? []).map(\.value).filter { $0.text("Mode") != "readiness" }
+        if user.clientStatus != "running" || checks == nil
+          || results.contains(where: { $0.text("Status") != "success" })
+        {
+          failing.insert(job)
+        }
       }
     }
     return running.subtracting(failing)

@@ -101,9 +101,8 @@ public struct DeploymentWatch: Sendable {
       let text = " - not rolling back to stable job version \(stable.version) as the namespace no longer allows it"
       return .fail(description: description + text, revertTo: nil)
     }
-    let ahead = current.groups.filter { group in
-      deployment.groups[group.name]?.hasTakenOver == true && !current.specification.order.isStep(group.name)
-        && stable.groups.contains(where: group.takesDataForward)
+    let ahead = current.groups.ahead(of: stable.groups).map(\.newer).filter {
+      deployment.groups[$0.name]?.hasTakenOver == true
     }
     let names = ahead.map { $0.name }
     let reason = names.joined(separator: " and ") + " " + Deployment.keptImageText

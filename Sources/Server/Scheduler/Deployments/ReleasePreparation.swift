@@ -32,7 +32,9 @@ public struct ReleasePreparation: Hashable, Sendable {
     // A failed release stays held, even if what it has missed has appeared since.
     if deployment?.failureCode == .preparation { return }
     let wanted = allocations.filter { $0.desiredStatus == .run && $0.nextAllocation == nil }
-    let running = wanted.filter { $0.clientStatus == .running && draft.fetchesImages(for: $0) }.compactMap(\.job)
+    // After a reboot, an instance is pending for a moment.
+    let serving = wanted.filter { $0.clientStatus == .running || ($0.clientStatus == .pending && $0.hasStarted) }
+    let running = serving.filter(draft.fetchesImages).compactMap(\.job)
       .max { $0.version < $1.version }
     let hasRules = job.groups.contains { $0.releaseRules != nil }
     guard running != nil || hasRules else { return nil }
@@ -169,6 +171,10 @@ extension PlanDraft {
     guard !preparedNodes.isEmpty, request.tracker == nil, request.job.version == plan.job?.version else { return nil }
     return preparedNodes[request.name].flatMap(fleet.fleet.slot(of:))
   }
+}
+
+extension Allocation {
+  fileprivate var hasStarted: Bool { taskStates().values.contains { !$0.startedAt.isZero } }
 }
 
 extension JobGroup {

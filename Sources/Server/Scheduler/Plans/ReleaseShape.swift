@@ -8,6 +8,10 @@ struct ReleaseShape {
   private(set) var canaries: [String: Int] = [:]
   /// By name, the removed groups that follow the rules, as they last ran.
   private let removed: [String: JobGroup]
+  /// Whether an old instance of another group is still stopping, and may need a removed one until it has.
+  private let hasLeavers: Bool
+  /// A removed group waits only for such instances, whose end causes no evaluation.
+  private(set) var awaitsLeavers = false
 
   init(_ allocations: [Allocation], _ classifier: AllocationClassifier) {
     job = classifier.job
@@ -16,6 +20,9 @@ struct ReleaseShape {
     let others = allocations.filter { !names.contains($0.groupName) && $0.desiredStatus == .run && !$0.mayEnd }
       .filter { $0.health?.isCanary != true && $0.health?.isHealthy != false && !$0.clientStatus.hasEnded }
       .compactMap(\.group).filter { $0.releaseRules != nil }
+    hasLeavers = allocations.contains {
+      names.contains($0.groupName) && $0.desiredStatus != .run && $0.clientStatus == .running
+    }
     removed = Dictionary(others.map { ($0.name, $0) }) { first, _ in first }
   }
 
@@ -38,13 +45,15 @@ struct ReleaseShape {
   }
 
   /// Whether a removed group goes on running. `others` are the reconcilers of the job's own groups.
-  func keeps(_ name: String, besides others: [GroupReconciler]) -> Bool {
+  mutating func keeps(_ name: String, besides others: [GroupReconciler]) -> Bool {
     guard let heirs = heirs(of: name)?.map({ $0.name }) else { return false }
     if others.contains(where: { heirs.contains($0.group.name) && !$0.requests.isEmpty }) { return false }
     guard let deployment else {
       return others.contains { $0.desiredTotal > 0 && $0.group.update?.maxParallel ?? 0 > 0 }
     }
-    return deployment.status != .successful && !(deployment.status == .running && deployment.isComplete)
+    guard deployment.status == .running, deployment.isComplete else { return deployment.status != .successful }
+    awaitsLeavers = hasLeavers || others.contains { $0.group.count > 0 && $0.updates.stop > 0 }
+    return awaitsLeavers
   }
 }
 

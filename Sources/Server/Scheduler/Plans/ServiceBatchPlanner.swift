@@ -74,6 +74,7 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     for reconciler in reconcilers where reconciler.hasPendingUpdates && reconciler.isRolling {
       draft.continueUpdate(of: reconciler.group, after: deployments.current)
     }
+    if shape.awaitsLeavers { _ = draft.followUp(Trigger.deploymentWatcher, "", at: draft.now + .seconds(1)) }
     deployments.finish(isIdle: draft.plan.placed.isEmpty && !reconcilers.contains(where: \.hasPendingUpdates))
     draft.plan.deployment = deployments.created
     if draft.deploymentID != nil { draft.plan.preparation = preparation }

@@ -4,7 +4,7 @@ import shutil
 import time
 
 from guides.tutorial import world
-from harness import Steps, eventually, expect, expect_in, in_turn, marks, side_by_side
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, sandbox, side_by_side
 from harness.images import Image
 from network.private.stable import nginx_image
 
@@ -43,14 +43,17 @@ def visitors_switch_once(site):
 
 @VISITED.add
 def visitors_switch_once_behind_an_own_web_server(site):
-    def application(edition):
-        return web(edition, "app", more="deploy: {replicas: 2}").replace(HOST + ",", "") + f"""  front:
+    def application(edition, bind="8000"):
+        return web(edition, "app", bind=bind, more="deploy: {replicas: 2}").replace(HOST + ",", "") + f"""  front:
     {{image: "nginx:1", command: nginx -e stderr -c /nginx.conf, volumes: ["./nginx.conf:/nginx.conf:ro"],
       expose: [80], {HOST}, depends_on: [app]}}"""
 
     (site.host.root / "shop/nginx.conf").write_text(NGINX)
-    expect_in(site.deploy("shop", application("k")), "app is one address")
+    output = site.deploy("shop", application("k"))
+    expect(("app is one address" in output, "exited" in output), (True, False))
     with Visitor(site) as visitor:
+        site.write("shop", application("x", "127.0.0.1:8000"))
+        expect_in(site.run("cd shop; timeout 25 nomad deploy", 124), "only on localhost")
         site.deploy("shop", application("l"))
         time.sleep(1)
     visitor.saw("k", "l")
@@ -126,6 +129,15 @@ def scalings_push_no_release_out(site):
     site.serves("i")
 
 
+@VISITED.add
+def a_restore_ends_when_visitors_are_served(site):
+    mounted = 'deploy: {replicas: 3}, volumes: ["files:/files:nocopy"]'
+    site.deploy("shop", web("m", more=mounted), "volumes: {files: {}}")
+    site.run(f"""RESTIC_PASSWORD=a-long-enough-password nomad volume backup enable {sandbox.HOME}/repository
+        nomad volume backup now default--shop-files; nomad volume restore -yes default--shop-files""")
+    site.serves("m")
+
+
 @marks.docker
 @marks.peers("traefik")
 @marks.lasts(4)
@@ -154,6 +166,20 @@ def members_whose_checks_need_each_other_are_released(site):
     site.deploy("etcd", members(2), volumes)
     expect_in(site.run("nomad job exec etcd c etcdctl get kept"), "precious")
     site.remove("etcd")
+
+
+@OTHERS.add
+def canaries_find_each_other_when_their_predecessors_are_down(site):
+    def pair(level):
+        return "".join(script(name, "echo ok >/up; httpd -f -h / & wait; exec sleep 999", f"""stop_signal: SIGKILL,
+    environment: {{LEVEL: "{level}"}}, deploy: {{update_config: {{order: start-first}}}},
+    healthcheck: {{test: 'wget -qO- 127.0.0.1/up && wget -qO- {other}/up', interval: 1s}}""")
+                       for name, other in ("xy", "yx"))
+
+    site.deploy("pair", pair(1))
+    site.run("for name in x y; do nomad job exec pair $name killall httpd; done")
+    site.deploy("pair", pair(2))
+    site.remove("pair", has_data=False)
 
 
 @OTHERS.add
@@ -188,6 +214,8 @@ def a_worker_stops_before_its_store(site):
     site.deploy("queue", store + worker, "volumes: {data: {}}")
     site.run("nomad job stop -yes queue; nomad job start queue")
     eventually(lambda: expect(site.host.run("nomad job exec queue store redis-cli get results").strip(), "2"))
+    site.run("echo | nomad job remove queue; cd queue; nomad deploy")
+    expect(site.host.run("nomad job exec queue store redis-cli get results").strip(), "4")
     site.remove("queue")
 
 

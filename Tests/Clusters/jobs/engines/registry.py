@@ -25,6 +25,9 @@ def digest(data):
 
 
 class Registry:
+    # It makes up an image for every other repository.
+    absent = ()
+
     def __init__(self, home, address="127.0.0.1"):
         self.home, self.blobs, self.editions = home, {}, {}
         self.resumption = threading.Event()
@@ -44,6 +47,7 @@ class Registry:
                 status, kind, data = registry.answer(self.path) if is_allowed else REFUSAL
                 self.send_response(status)
                 for header in (("Content-Type", kind), ("Content-Length", len(data)),
+                               ("Docker-Distribution-API-Version", "registry/2.0"),
                                ("Docker-Content-Digest", digest(data)), ("WWW-Authenticate", 'Basic realm="test"')):
                     self.send_header(*header)
                 self.end_headers()
@@ -82,6 +86,8 @@ class Registry:
         if path == "/v2/":
             return 200, "application/json", b"{}"
         repository, kind, name = path.removeprefix("/v2/").rsplit("/", 2)
+        if repository in self.absent:
+            return 404, "text/plain", b""
         if kind == "manifests":
             return 200, MANIFEST, self.blobs.get(name) or self.large.get(repository) or self.manifest(repository)
         if repository.startswith("stalled/"):
