@@ -124,6 +124,10 @@ extension Simulation {
   /// The next item for one side is due. There is one arrival for every item, so each delivers at most one.
   func arrive(_ stream: VirtualStream, _ side: VirtualStream.Side) {
     guard let item = stream[side].next else { return }
+    let sender = stream[side.other]
+    if case .bytes = item, let ended = agents[sender.agent].lifeEndedByReboot, sender.life <= ended {
+      return stream[side].removeNext()
+    }
     let agent = agents[stream[side].agent]
     // Another machine at the same address answers for one that is gone, with a reset.
     let hasSuccessor = agentsByHost[(side == .dialer ? stream.source : stream.target).host] !== agent

@@ -36,6 +36,8 @@ public final class VirtualAgent {
   var credentials: VirtualCredentials?
   /// Incremented at each start; events of an earlier run are ignored.
   public internal(set) var life = 0
+  /// The last `life` that an ordered reboot has ended. What it had yet to send is gone with its kernel.
+  var lifeEndedByReboot: Int?
   /// No process, and no kernel to notify peers.
   public internal(set) var isWithoutPower = false
   /// The fatal error the agent exited with.

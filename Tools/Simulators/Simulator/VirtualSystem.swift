@@ -49,6 +49,7 @@ final class VirtualSystem {
   }
 
   private func boot() {
+    agent.lifeEndedByReboot = agent.life
     (agent.isWithoutPower, agent.tasks, agent.reboots) = (true, [], agent.reboots + 1)
     agent.runner?.agentDied(power: true)
     simulation.after(simulation.random.interval(.seconds(1), .seconds(simulation.draw(from: [5, 5, 45])))) { [self] in
