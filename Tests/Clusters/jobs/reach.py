@@ -52,6 +52,8 @@ class Site:
         self.server.run("nomadd init")
         self.client.join(self.server.token("client"))
         self.server.ask("nomad namespace apply team; nomad var put -namespace team nomad/jobs/shop word=hush")
+        # The group `sum` shares the host's network, which a namespace may do only with the operator's leave.
+        self.server.run("nomad network allow -namespace team shop jobs hosts metadata")
         create = "nomad acl token create -json -namespace team -policy {} 2>/dev/null"
         self.tokens = {role: json.loads(self.server.run(create.format(role)))["SecretID"]
                        for role in ("deployer", "viewer")}
