@@ -49,6 +49,8 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case volumeChanged = "volume-changed"
     case volumeHeld = "volume-held"
     case volumeLost = "volume-lost"
+    case volumeDiverged = "volume-diverged"
+    case stepsUndone = "steps-undone"
     case volumeBackupFailing = "volume-backup-failing"
     case volumeBackupOld = "volume-backup-old"
     case snapshotsMissing = "volume-snapshots-missing"

@@ -46,9 +46,11 @@ public struct VolumeBackupObservations: Sendable {
     diagnostics = [diagnostic]
   }
 
-  /// `node` is the volume's node; nil if that has been removed.
-  public mutating func add(_ history: VolumeHistory, on node: Node?, in repository: BackupRepository?, at now: WallTime)
-  {
+  /// `node` is the volume's node; nil if that has been removed. `holder` is another node that offers the volume while
+  /// its own does not.
+  public mutating func add(
+    _ history: VolumeHistory, on node: Node?, holder: Node? = nil, in repository: BackupRepository?, at now: WallTime
+  ) {
     if !isReadOnly { addIncidents(of: history, at: now) }
     guard history.kind != .deleted else { return }
     let last = history.snapshots.first
@@ -60,6 +62,7 @@ public struct VolumeBackupObservations: Sendable {
         summary.missing += 1
       }
     }
+    if let holder { return diagnostics.append(Self.elsewhere(history, on: node, holder: holder)) }
     if history.kind == .dynamic, (node?.status ?? Node.down) == Node.down, let last {
       return diagnostics.append(Self.lost(history, on: node, last: last))
     }
@@ -68,7 +71,7 @@ public struct VolumeBackupObservations: Sendable {
     if !history.failure.isEmpty {
       diagnostic = Self.diagnostic(.volumeBackupFailing, .warning, history, "Its backup to the repository fails.")
       diagnostic.cause = history.failure.asSentence
-    } else if now > due + max(repository.interval / 2, .minutes(10)) {
+    } else if now > due + max(history.interval(in: repository) / 2, .minutes(20)) {
       diagnostic = Self.diagnostic(.volumeBackupOld, .warning, history, "Its backup to the repository is overdue.")
       diagnostic.since = due.unixMilliseconds
     } else if !history.findings.failure.isEmpty {
@@ -77,11 +80,45 @@ public struct VolumeBackupObservations: Sendable {
     } else if !history.pruneFailure.isEmpty {
       diagnostic = Self.diagnostic(.volumeBackupFailing, .warning, history, "Old snapshots cannot be removed.")
       diagnostic.cause = history.pruneFailure.asSentence
-      return diagnostics.append(diagnostic)
     } else {
       return
     }
     diagnostic.remedy = "'\(diagnostic.command("volume backup now", history.id.shortID))' tries now."
+    diagnostics.append(diagnostic)
+  }
+
+  /// Reports a copy that `node` has set aside with changes that the volume lacks, until that copy is deleted.
+  public mutating func add(_ copy: AbandonedCopy, of history: VolumeHistory, on node: Node) {
+    let copies = FormerCopy.all(in: node.attribute(FormerCopy.attribute)).filter { $0.volumeID == history.id }.map(
+      \.name)
+    // Without a path, the leader has died before it could store what the node has found.
+    let last = node.volumeIDs.values.contains(history.id) ? nil : copies.max { ($0.count, $0) < ($1.count, $1) }
+    guard let name = copy.path.isEmpty ? last : copies.first(where: { copy.path.hasSuffix("/" + $0) }) else { return }
+    let verb = copy.path.isEmpty ? "may have been" : "was"
+    var diagnostic = Self.diagnostic(
+      .volumeDiverged, .error, history, "Its copy on \(node.name) \(verb) written to after it had been replaced.")
+    diagnostic.cause =
+      "What tasks have stored there since \(GoTime(unixSeconds: copy.since.unixSeconds).text ?? "") is only in "
+      + "\(copy.path.isEmpty ? name : copy.path)."
+    diagnostic.remedy =
+      "Take what you need from that folder. Then delete it with '\(diagnostic.command("volume copies -delete", name))'."
+    diagnostic.nodeID = "\(node.id)"
+    diagnostic.since = copy.since.unixMilliseconds
+    diagnostics.append(diagnostic)
+  }
+
+  /// Reports a job whose steps have not run since a restore has undone them.
+  public mutating func add(_ job: Job, restoredIn history: VolumeHistory) {
+    guard let time = history.stepsUndoneAt, !job.isStopped, case let steps = job.definition.steps(undoneAt: time),
+      !steps.isEmpty
+    else { return }
+    var diagnostic = Self.diagnostic(.stepsUndone, .error, history, "Its data is older than its release.")
+    diagnostic.cause = "\(job.key.id) was restored to a time before \(listed(steps)) ran."
+    let words = "job restart -rolling " + steps.map { "-group=" + $0.forShell }.joined(separator: " ")
+    diagnostic.remedy =
+      "'nomad deploy' runs that again, and so does '\(diagnostic.command(words, job.key.id))'. "
+      + "'\(diagnostic.command("rollback", job.key.id))' goes back to the former release."
+    diagnostic.since = time.unixMilliseconds
     diagnostics.append(diagnostic)
   }
 
@@ -115,8 +152,19 @@ public struct VolumeBackupObservations: Sendable {
     diagnostic.cause += "."
     let words = "volume restore -node NODE" + (history.volume.config.plugin == "mkdir" ? "" : " -name NAME")
     let command = diagnostic.command(words, history.id.shortID)
-    diagnostic.remedy = "Bring the node back if you can. Otherwise '\(command)' goes on without the later changes."
+    diagnostic.remedy =
+      "Bring it back if you can. Otherwise switch it off, since its tasks may still run. Then '\(command)' goes on "
+      + "without the later changes."
     diagnostic.actions = [Diagnostic.Action(.volume, "Restore", command)]
+    return diagnostic
+  }
+
+  private static func elsewhere(_ history: VolumeHistory, on node: Node?, holder: Node) -> Diagnostic {
+    var diagnostic = diagnostic(.volumeLost, .error, history, "It is not on \(node?.name ?? "its host").")
+    diagnostic.cause = "\(holder.name) has a copy, which is the current one if the state went back to before a move."
+    diagnostic.remedy =
+      "If so, '\(diagnostic.command("volume move -force", history.id.shortID, holder.name))' uses it. Otherwise bring "
+      + "the volume's host back, or switch that off and restore a backup."
     return diagnostic
   }
 

@@ -152,6 +152,7 @@ struct AgentStart {
     configuration.server.backupStore = backups
     let restic = ServerRestic(region: configuration.region, directory: configuration.serverDirectory ?? "/var/tmp")
     configuration.server.repositoryTool = restic
+    configuration.server.probe = { HostProbe.firstAnswering(among: $0) }
     let alerts = AlertSender(configuration.server.alerts)
     configuration.server.alertReceiver = alerts
     let certificates = try AgentCertificates(configuration, at: loop.wall)
@@ -449,7 +450,7 @@ struct AgentStart {
       NodeAttribute("nomad.version", NomadVersion.client), GroupOrder.attribute,
       NodeAttribute.nomaddMarker, NodeAttribute("unique.hostname", HostSystem.name),
       NodeAttribute(PushedImage.attribute, NomadVersion.architecture), VolumeOrder.companionsAttribute,
-      NodeAttribute.fetchesImages, NodeAttribute.keepsHistory,
+      VolumeOrder.probeAttribute, NodeAttribute.fetchesImages, NodeAttribute.keepsHistory,
       NodeAttribute(Node.nomaddVersionAttribute, ProgramVersion.own),
       NodeAttribute(RebootAbility.attribute, HostReboot.ability.rawValue),
     ]

@@ -104,6 +104,12 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
 
   /// A volume's record names the new node before that node has adopted its copy.
   case commitBeforeAdopt
+  /// A volume is restored elsewhere without a look at whether its silent node still runs.
+  case silenceCountsAsDeath
+  /// Nobody is told that a node has returned with writes that its replaced volume lacks.
+  case changedCopyIsForgotten
+  /// A move or a restore stops a database while a step of its job runs.
+  case changeIgnoresStep
   /// A node obeys an order to remove data, although a later order to keep it has arrived first.
   case lateRemovalObeyed
 
@@ -124,7 +130,9 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
     .restartForgetsFailed, .slowEntryHoldsUpAll, .idleClientStays,
   ]
   /// The bugs found by the simulation of moves, restores and pushes.
-  package static let ofData: [PlantedBug] = [.commitBeforeAdopt, .lateRemovalObeyed]
+  package static let ofData: [PlantedBug] = [
+    .commitBeforeAdopt, .lateRemovalObeyed, .silenceCountsAsDeath, .changedCopyIsForgotten, .changeIgnoresStep,
+  ]
   /// The bugs found by the simulation of releases and reboots.
   package static let ofReleases: [PlantedBug] = [
     .finishedStepCollected, .stepNotAwaited, .silenceCountsAsFetched, .rebootIgnoresHealth,

@@ -40,6 +40,8 @@ public struct ServerConfiguration: Sendable {
   public var backupStore: (any BackupStore)?
   /// Runs restic. Nil if this server cannot.
   public var repositoryTool: (any RepositoryTool)?
+  /// Returns one of the addresses at which a machine answers. It blocks. Nil if this server cannot try that.
+  public var probe: (@Sendable ([SocketAddress]) -> SocketAddress?)?
   /// Who is notified of problems, and when.
   public var alerts = AlertSettings()
   /// Delivers the notifications. Nil: this server sends none.

@@ -9,6 +9,7 @@ import Workload
 @Suite struct ReleaseRulesTests {
   private struct NoNeeds: ReleaseNeeds {
     func preparedNodes(of deployment: DeploymentID) -> [String: RecordID<NodeProfile>]? { nil }
+    func earlierWork(than job: Job) -> String? { nil }
     func missingSecret(of group: JobGroup, in job: Job) -> String? { nil }
     func images(of group: JobGroup, in job: Job, on node: RecordID<NodeProfile>) -> [TaskImage] { [] }
   }

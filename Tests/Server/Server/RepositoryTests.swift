@@ -135,6 +135,38 @@ import Workload
     #expect(OwnTables.diagnostics(in: server.state, rights: .management).first?.cause.contains("volumes/bad") == true)
   }
 
+  @Test func `an interval that is given stays, until it is given as zero`() throws {
+    func followsCost(after settings: JSONObject) throws -> Bool? {
+      _ = try server.call(.nomaddConfigureBackups, settings)
+      return BackupCatalog(server.state).repository?.followsCost
+    }
+    #expect(try followsCost(after: ["KeepDaily": 1]) == true)
+    #expect(try followsCost(after: ["Interval": .integer(Interval.hours(6).nanoseconds)]) == false)
+    #expect(try followsCost(after: ["KeepDaily": 2]) == false)
+    #expect(try followsCost(after: ["Interval": 0]) == true)
+  }
+
+  @Test func `a failed prune is tried again soon, and at once after a backup by hand`() throws {
+    for _ in 0..<3 { try perform("backup") }
+    let catalog = BackupCatalog(server.state)
+    let prune = VolumeChange(.prune, of: VolumeHistory.stateID)
+    try #require(catalog.histories().contains { !$0.expired.isEmpty })
+    func isDue(_ schedule: BackupSchedule) -> Bool {
+      var schedule = schedule
+      return schedule.duties(catalog, isReadOnly: false, isBackingUp: false, at: server.now).contains {
+        $0.change == prune
+      }
+    }
+    var failed = BackupSchedule()
+    failed.handleQueued(.init(change: prune, pause: .hours(24)), at: server.now.instant)
+    failed.handleEnd(of: prune, succeeded: false, isManual: false, at: server.now.instant)
+    var asked = failed
+    asked.handleEnd(of: BackupSchedule.upload, succeeded: true, isManual: true, at: server.now.instant)
+    #expect(!isDue(failed) && isDue(asked))
+    server.sleep(.minutes(11))
+    #expect(isDue(failed))
+  }
+
   @Test func `changing one setting keeps the others, but no secret follows to another location`() throws {
     _ = try server.call(.nomaddConfigureBackups, ["KeepWeekly": 5])
     let stored = try #require(BackupCatalog(server.state).repository)

@@ -27,7 +27,61 @@ import Workload
       next.isVerified = hour == 6
       history.add(next, in: repository)
     }
-    #expect(history.snapshots.map(\.id) == ["234", "228", "210", "162", "6"] && history.expired.count == 35)
+    #expect(history.snapshots.map(\.id) == ["234", "228", "222", "216", "210", "162", "6"])
+    #expect(history.expired.count == 33)
+  }
+
+  @Test(arguments: [Interval.seconds(100), .minutes(5), .minutes(47), .hours(6)])
+  func `a shorter interval does not shorten the history, and a backup by hand lasts a week`(interval: Interval) {
+    var history = VolumeHistory()
+    var next = snapshot(hour: 1)
+    (next.id, next.isManual) = ("by hand", true)
+    let start = next.time
+    while next.time < start + .hours(8 * 24) {
+      history.add(next, in: BackupRepository())
+      let ages = history.snapshots.map { next.time - $0.time }
+      let gaps = zip(ages, ages.dropFirst()).filter { $0.0 < .hours(36) }.map { $1 - $0 }
+      let hasManual = history.snapshots.contains(where: \.isManual)
+      #expect(hasManual == (next.time - start <= .hours(7 * 24)))
+      #expect(gaps.allSatisfy { $0 <= .hours(6) + interval } && ages.count < 60)
+      (next.id, next.isManual, next.time) = ("\(next.time.unixSeconds)", false, next.time + interval)
+    }
+  }
+
+  @Test func `the interval follows the cost, and keeps all pauses of an application below 0.2 percent`() {
+    var random = RandomSource(seed: 1)
+    var cost = BackupCost()
+    for _ in 0..<1000 {
+      (cost.pause, cost.setsOfApplication) = (random.interval(.zero, .seconds(10)), 1 + random.below(3))
+      #expect(cost.pause * cost.setsOfApplication * 500 <= cost.interval && cost.interval >= .minutes(5))
+    }
+    (cost.pause, cost.duration, cost.copiedBytes, cost.setsOfApplication) = (
+      .milliseconds(500), .seconds(8), 50 << 20, 1
+    )
+    #expect(cost.interval == .minutes(5))
+    cost.copiedBytes = 20 << 30
+    #expect(cost.interval == .hours(6))
+
+    var (history, repository) = (VolumeHistory(), BackupRepository())
+    (history.snapshots, history.affordableInterval) = ([snapshot(hour: 1)], .minutes(5))
+    #expect(history.due(in: repository) == snapshot(hour: 1).time + .minutes(5))
+    repository.isIntervalFixed = true
+    #expect(history.due(in: repository) == snapshot(hour: 7).time)
+  }
+
+  @Test func `a copy with later writes is reported until it is deleted`() {
+    var (history, copy, node) = (VolumeHistory(), AbandonedCopy(), Node())
+    history.volume.config.id = "aaaaaaaa-2222-4333-8444-555555555555"
+    func summaries(listing numbers: [Int]) -> [String] {
+      let names = numbers.map { "\(history.id).former-\($0)" }.joined(separator: ",")
+      node.attributes = Encoded(NameMap([(name: FormerCopy.attribute, value: names)]))
+      var observed = VolumeBackupObservations()
+      observed.add(copy, of: history, on: node)
+      return observed.diagnostics.map(\.summary)
+    }
+    #expect(summaries(listing: []).isEmpty && summaries(listing: [1]).first?.contains("may have been") == true)
+    copy.path = "/v/\(history.id).former-2"
+    #expect(summaries(listing: [1]).isEmpty && summaries(listing: [1, 2]).first?.contains("was written") == true)
   }
 
   @Test func `a late backup, a failed one and a lost node are reported`() {

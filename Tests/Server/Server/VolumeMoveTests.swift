@@ -37,7 +37,8 @@ import Workload
     }
     let constraint: JSONValue = ["LTarget": "${node.class}", "Operand": "!=", "RTarget": "slow"]
     try server.run(
-      task: ["Resources": ["MemoryMB": 3000]], group: ["Volumes": .object(requests), "Constraints": [constraint]])
+      task: ["Resources": ["MemoryMB": 3000]],
+      group: ["Volumes": .object(requests), "Constraints": [constraint], "Update": ["MaxParallel": 1]])
   }
 
   private static func resources(memory: JSONValue) -> JSONValue {
@@ -102,6 +103,70 @@ import Workload
       let volume: JSONValue = ["Name": "a", "Namespace": "other", "PluginID": "mkdir", "NodeID": .string(node)]
       let refusal = try server.refusal(.hostVolumeCreate, ["Volume": volume])
       #expect(refusal.contains(text) && !refusal.contains("volume delete"), "\(refusal)")
+    }
+  }
+
+  private static func offering(_ volumes: KeyValuePairs<String, String>) -> JSONValue {
+    .object(
+      JSONObject(
+        members: volumes.map { .init(name: $0, value: ["Name": .string($0), "Path": "/e", "ID": .string($1)]) }))
+  }
+
+  @Test func `a volume is looked for elsewhere only if its own node has set it aside`() throws {
+    try addTarget(["HostVolumes": Self.offering(["a": Self.a])])
+    func home() throws -> String? {
+      server.state.newHome(of: try #require(server.state.hostVolumes.first { $0.config.id == Self.a }))?.name
+    }
+    #expect(try home() == nil)
+    let own: JSONObject = ["ID": LoneServer.nodeID, "Name": "box", "HostVolumes": Self.offering(["b": Self.b])]
+    var node = own
+    node["SecretID"] = .string(try #require(server.state.node(NodeID(LoneServer.nodeID.string ?? ""))).secretID)
+    try addTarget(node)
+    #expect(try home() == nil && refusal(companions: []).contains("-force"))
+    node["Attributes"] = .object([FormerCopy.attribute: .string(Self.a + ".former-1"), "nomad.version": "2.0.5"])
+    try addTarget(node)
+    #expect(try home() == "other")
+  }
+
+  @Test func `a silent node is tried at all its addresses, but not at those of a ready one`() throws {
+    let addresses: JSONValue = [
+      "unique.network.public-address": "203.0.113.7", "unique.platform.aws.public-ipv4": "198.51.100.7",
+      "unique.network.ip-address": "10.0.0.2", "nomad.version": "2.0.5",
+    ]
+    try addTarget(["HTTPAddr": "10.0.0.7:5646", "Attributes": addresses])
+    let third = JSONValue.string("33333333-2222-4333-8444-555555555555")
+    try addTarget(["ID": third, "SecretID": third, "Name": "third", "HTTPAddr": "10.0.0.2:4646"])
+    let id = try NodeID(Self.target)
+    #expect(SilentNode(id, in: server.state) == nil)
+    _ = try server.call(.nodeUpdateStatus, ["NodeID": .string(Self.target), "Status": "down"])
+    let found = try #require(SilentNode(id, in: server.state)).addresses
+    #expect(Set(found.map { "\($0.host)" }) == ["203.0.113.7", "198.51.100.7", "10.0.0.7"])
+    #expect(Set(found.map(\.port)) == [443, 80, 22, 5646])
+  }
+
+  @Test func `what has begun goes first, and the others say for what they wait`() throws {
+    var activity = VolumeActivity()
+    activity.change = VolumeChange(.move, of: Self.a)
+    let job = try #require(server.state.writers(of: server.state.hostVolumes).first)
+    let node = try NodeID(LoneServer.nodeID.string ?? "")
+    let release = "the release of version 0 of \(job.key.id)"
+    let deployment = try #require(server.state.latestDeployment(of: job.key))
+    #expect(Turns(server.state).awaited(by: activity.change) == release)
+    #expect(Turns(server.state).awaited(byRebootOf: node) == release)
+    var forced = activity.change
+    forced.isForced = true
+    #expect(Turns(server.state).awaited(by: forced) == nil)
+
+    _ = try server.call(.deploymentFail, ["DeploymentID": .string("\(deployment.id)")])
+    server.pass(.seconds(1))
+    #expect(Turns(server.state).awaited(by: activity.change) == nil)
+    for (phase, holdsReboot, holdsRelease) in [
+      (VolumeActivity.Phase.waiting, false, false), (.working, true, false), (.switching, true, true),
+    ] {
+      activity.phase = phase
+      let turns = Turns(server.state, [activity])
+      #expect(turns.awaited(byRebootOf: node) == (holdsReboot ? "the move of a" : nil))
+      #expect(turns.awaited(byReleaseOf: job) == (holdsRelease ? "the move of a" : nil))
     }
   }
 

@@ -7,8 +7,9 @@ import State
 import Wire
 import Workload
 
-/// Two volumes are moved and restored under a task that writes, and images are pushed and deleted, while agents crash
-/// and are cut off. `DataLedger` demands one writer at most, every acknowledged write, and every blob that is needed.
+/// Two volumes are moved and restored under a task that writes, its job is released with a migration, and images are
+/// pushed and deleted, while agents crash and are cut off. `DataLedger` demands one writer at most, every acknowledged
+/// write unless a user is told of its loss, and every blob that is needed.
 public final class DataScenario: Scenario {
   public let simulation: Simulation
   public let configuration: String
@@ -42,6 +43,7 @@ public final class DataScenario: Scenario {
     for client in clients {
       client.plan.client?.attributes = [
         NodeAttribute(PushedImage.attribute, Self.architecture), VolumeOrder.companionsAttribute,
+        VolumeOrder.probeAttribute, GroupOrder.attribute,
       ]
       client.runner = VirtualRunner(client, tasks, in: simulation)
       client.runner?.faults = TaskFaults(crashes: 0.1, hangs: 0.3)
@@ -50,9 +52,13 @@ public final class DataScenario: Scenario {
     users = DataUsers(clients, ledger, in: simulation)
     stepFaults = simulation.draw(from: [0, 0.03, 0.1])
     lateRemovals = simulation.draw(from: [0, 0.5])
+    ledger.hasPublicWay = simulation.random.chance(0.5)
+    users.releases = simulation.random.chance(0.5)
+    users.forces = simulation.random.chance(0.3)
     configuration = """
       data: \(servers.count) servers, \(clients.count) clients, faults after \(stepFaults) of the steps, \
-      \(lateRemovals) of the removals late
+      \(lateRemovals) of the removals late, public way \(ledger.hasPublicWay), releases \(users.releases), \
+      force \(users.forces)
       """
   }
 
@@ -67,7 +73,7 @@ public final class DataScenario: Scenario {
     }
     users.mood = .done
     guard simulation.demandMembers(clients) else { return }
-    simulation.demandSuccess("PUT", "/v1/jobs", Array(DataUsers.job(count: 1).utf8))
+    simulation.demandSuccess("PUT", "/v1/jobs", Array(users.job(count: 1).utf8))
     demand("the job runs, and only its node offers the volume", defect)
   }
 
@@ -79,7 +85,7 @@ public final class DataScenario: Scenario {
       ("volume/host/create", #"{"Volume": {"Name": "files", "PluginID": "mkdir", "NodeID": "\#(home)"}}"#),
       ("volume/host/create", #"{"Volume": {"Name": "data", "PluginID": "mkdir", "NodeID": "\#(home)"}}"#),
       ("volumes/backups", #"{"Location": "/repository", "Password": "secret", "IsScheduled": false}"#),
-      ("jobs", DataUsers.job(count: 1)),
+      ("jobs", users.job(count: 1)),
     ]
     for (path, body) in requests { simulation.demandSuccess("PUT", "/v1/" + path, Array(body.utf8)) }
     return demand("the job runs", defect)
@@ -110,7 +116,7 @@ public final class DataScenario: Scenario {
     for client in clients {
       let wanted = client.nodeID == ledger.volume?.nodeID ? 1 : 0
       let offered = client.client?.writableVolumes.count ?? 0
-      if client.tasks.count != wanted { return "\(client.plan.name) runs \(client.tasks.count) tasks" }
+      if client.writers.count != wanted { return "\(client.plan.name) runs \(client.writers.count) writers" }
       if offered != 2 * wanted { return "\(client.plan.name) offers \(offered) volumes" }
     }
     return nil
@@ -135,6 +141,15 @@ public final class DataScenario: Scenario {
   /// Arranges faults for the moments that chance alone would hardly find.
   private func aimFaults() {
     for client in clients {
+      // A cut is one of the private link. A machine with power answers at its public address all the same.
+      client.volumes?.answers = { [unowned self, unowned client] address in
+        guard let other = clients.first(where: { $0.plan.host == address.host }), !other.isWithoutPower else {
+          return false
+        }
+        return ledger.hasPublicWay
+          || !(simulation.isCut(from: client.number, to: other.number)
+            || simulation.isCut(from: other.number, to: client.number))
+      }
       client.volumes?.didPerform = { [unowned self] order in
         guard order.verb != .poll, order.verb != .write,
           simulation.random.chance(order.verb == .adopt ? 4 * stepFaults : stepFaults)

@@ -15,6 +15,11 @@ final class DataUsers {
   }
 
   var mood = Mood.adventurous
+  /// Whether the job has a migration, and gets new versions of it.
+  var releases = false
+  /// Whether some restores are forced.
+  var forces = false
+  private var revision = 0
   private let clients: [VirtualAgent]
   private let ledger: DataLedger
   private unowned let simulation: Simulation
@@ -30,19 +35,37 @@ final class DataUsers {
   func begin() {
     change(.backup)
     pushNext()
+    if releases { releaseNext() }
   }
 
   /// For this time, the user only wants the volume back on the node that it has just left.
   func regretMove(for time: Interval) { regret = ledger.formerHome.map { ($0, simulation.now + time) } }
 
   /// The job whose task writes to the volume.
-  static func job(count: Int) -> String {
-    """
-    {"Job": {"ID": "db", "TaskGroups": [{"Name": "g", "Count": \(count), "Update": {"MinHealthyTime": 1},
-      "Volumes": {"v": {"Name": "v", "Type": "host", "Source": "data"},
-        "w": {"Name": "w", "Type": "host", "Source": "files"}}, \(JobShape.rescheduling),
-      "Tasks": [\(JobShape.task(.main))]}]}}
-    """
+  func job(count: Int) -> String {
+    let update = #""Update": {"MinHealthyTime": 1}, \#(JobShape.rescheduling)"#
+    let others = """
+      , {"Name": "migrate", "Meta": {"nomadd_after": "g:started", "revision": "\(revision)"}, \(update),
+          "Tasks": [\(JobShape.task(.batch))]},
+        {"Name": "web", "Meta": {"nomadd_after": "migrate:completed"}, \(update),
+          "Tasks": [\(JobShape.task(.bystander))]}
+      """
+    return """
+      {"Job": {"ID": "db", "TaskGroups": [{"Name": "g", "Count": \(count), \(update),
+        "Volumes": {"v": {"Name": "v", "Type": "host", "Source": "data"},
+          "w": {"Name": "w", "Type": "host", "Source": "files"}},
+        "Tasks": [\(JobShape.task(.main))]}\(releases ? others : "")]}}
+      """
+  }
+
+  private func releaseNext() {
+    pause(upTo: .seconds(20)) { [self] in
+      guard mood == .adventurous else { return }
+      revision += 1
+      simulation.note("the user releases revision \(revision)")
+      _ = simulation.request(anyServer, "PUT", "/v1/jobs", job(count: 1))
+      releaseNext()
+    }
   }
 
   // MARK: The volume
@@ -54,7 +77,7 @@ final class DataUsers {
         return ledger.volume?.nodeID == regret.node ? changeNext() : change(.move, to: regret.node)
       }
       if simulation.random.chance(0.15) {
-        _ = simulation.request(anyServer, "PUT", "/v1/jobs", Self.job(count: simulation.draw(from: [0, 1, 1])))
+        _ = simulation.request(anyServer, "PUT", "/v1/jobs", job(count: simulation.draw(from: [0, 1, 1])))
       }
       change(simulation.draw(from: [.move, .move, .move, .move, .restore, .restore, .backup]))
     }
@@ -66,6 +89,8 @@ final class DataUsers {
     change.companions = ledger.companions.map(\.id)
     let choices = clients.map(\.nodeID).filter { action != .move || $0 != volume.nodeID }
     change.nodeID = node ?? simulation.draw(from: choices)
+    change.isForced = forces && action == .restore && simulation.random.chance(0.5)
+    if change.isForced { ledger.hasForced = true }
     simulation.note("the user asks for a \(action) to \(change.nodeID)")
     let start = simulation.now
     simulation.ask(anyServer, .nomaddChangeVolume, change) { [self] (queued: VolumeActivity?) in

@@ -39,6 +39,10 @@ final class VirtualVolumes {
   var homes: [String: VolumeContent] = [:]
   /// Called before a directory in `homes` is replaced or set aside.
   var willRename: () -> Void = {}
+  /// When a task has last written to each of `homes`.
+  var writtenAt: [String: WallTime] = [:]
+  /// Whether a machine answers at an address, when this one tries that.
+  var answers: (SocketAddress) -> Bool = { _ in false }
   /// Called when an order has taken effect, and is not answered yet.
   var didPerform: (VolumeOrder) -> Void = { _ in }
   /// The copies that are being made. A complete one has the ID of its operation as its receipt.
@@ -91,7 +95,14 @@ final class VirtualVolumes {
         worker.hasAllInput = write.isLast
       }
     case .cancel: workers[try worker(of: order).order.volume.id] = nil
-    case .retire: return replace(id, with: nil)
+    case .probe:
+      var progress = VolumeProgress()
+      progress.answeringAddress = order.addresses.first { SocketAddress($0).map(answers) == true } ?? ""
+      return progress
+    case .retire:
+      var progress = replace(id, with: nil)
+      if let since = order.abandonedAt { progress.hasChanged = writtenAt[id].map { $0 > since } ?? false }
+      return progress
     case .adopt:
       guard order.volumes.allSatisfy({ copies[$0.id]?.receipt == order.operation }) else {
         throw .refused("the new copy is no longer there")
@@ -148,9 +159,12 @@ final class VirtualVolumes {
   }
 
   private func replace(_ id: String, with content: VolumeContent?) -> VolumeProgress {
-    if homes[id] != nil { willRename() }
-    homes[id] = content
     var progress = VolumeProgress()
+    if homes[id] != nil {
+      willRename()
+      progress.formerPath = Self.path(of: id) + ".former-1"
+    }
+    homes[id] = content
     progress.result = VolumeSnapshot()
     if content != nil { progress.path = Self.path(of: id) }
     return progress

@@ -196,8 +196,14 @@ public struct Restic {
   }
 
   /// It takes no lock, so that a repository which is locked or read-only still serves in an emergency.
-  func restore(_ id: String, into directory: String) throws {
+  ///
+  /// If this restic writes the holes of sparse files, `requireRoom` first gets the size of all files in bytes.
+  func restore(_ id: String, into directory: String, requireRoom: (Int64) throws -> Void) throws {
     let sparse = try run(["restore", "--help"]).contains("--sparse") ? ["--sparse"] : []
+    if sparse.isEmpty {
+      let printed = try output(of: ["stats", "--no-lock", "--quiet", "--json", "--", id], within: .minutes(10))
+      try requireRoom(JSONValue(parsing: Array(printed.drop { $0 != UInt8(ascii: "{") }))["total_size"]?.integer ?? 0)
+    }
     try run(["restore", "--no-lock", "--quiet", "--verify", "--target", directory] + sparse + ["--", id])
   }
 

@@ -101,16 +101,28 @@ struct VolumeDirectories: Sendable {
     guard fsync(directory) == 0 else { throw VolumeFailure(cannot: "write \(parent)") }
   }
 
-  /// Gives the volume's directory, if there is one, a name under which nothing uses it.
-  func retire() throws -> VolumeProgress {
+  /// Gives the volume's directory, if there is one, a name under which nothing uses it. With `abandonedAt`, it also tells
+  /// whether anything in it has changed since.
+  func retire(abandonedAt: WallTime? = nil) throws -> VolumeProgress {
     var progress = VolumeProgress()
     progress.result = VolumeSnapshot()
     guard FileTree.status(current) != nil else { return progress }
     let isImage = image.exists
+    if let abandonedAt { progress.hasChanged = mayHaveChanged(isImage ? image.data : home, since: abandonedAt) }
     let last = FileTree.numbers(in: parent, after: id + ".former-").last ?? 0
     progress.formerPath = "\(home).former-\(last + 1)"
     guard unsafe rename(current, progress.formerPath) == 0 else { throw VolumeFailure(cannot: "rename \(home)") }
     if isImage { VolumeImage(directory: progress.formerPath).detach(shrinking: true) }
     return progress
+  }
+
+  /// True also if that cannot be found out before the leader gives up on the call.
+  private func mayHaveChanged(_ path: String, since time: WallTime) -> Bool {
+    let limit = Loop.monotonicNow() + .seconds(40)
+    let words = ["find", path, "-newermt", "@\(time.unixSeconds)", "-printf", "changed", "-quit"]
+    let find = try? ProgramCall(tool: words) {
+      if Loop.monotonicNow() > limit { throw VolumeFailure("too many files") }
+    }
+    return find?.isSuccess != true || find?.errors.isEmpty == false
   }
 }

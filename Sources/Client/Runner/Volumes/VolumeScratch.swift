@@ -20,9 +20,10 @@ struct DiskRoom {
 
   func require(_ bytes: Int64, for purpose: String) throws {
     guard try !fits(bytes) else { return }
+    if bytes == 0 { throw VolumeFailure("\(path) has filled up while \(purpose) was made; free disk space") }
     throw VolumeFailure(
       "\(path) has \(try freeBytes() >> 20) MiB free, and \(purpose) needs "
-        + "\(bytes >> 20 + Self.reservedBytes >> 20); free disk space")
+        + "\(bytes >> 20 + Self.reservedBytes >> 20), of which \(Self.reservedBytes >> 20) stay free; free disk space")
   }
 }
 

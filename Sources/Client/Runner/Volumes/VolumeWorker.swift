@@ -95,7 +95,7 @@ public struct VolumeWorker {
         throw error
       }
       keepsCopy = true
-    case .poll, .write, .cancel, .adopt, .retire: throw VolumeFailure("the agent serves this order itself")
+    case .poll, .write, .cancel, .adopt, .retire, .probe: throw VolumeFailure("the agent serves this order itself")
     }
     return [VolumeSnapshot()]
   }
@@ -156,7 +156,10 @@ public struct VolumeWorker {
     if order.verb == .restore {
       let restic = try Restic(order.repository, check: rsync.check)
       try restic.requireSameRepository()
-      try restic.restore(order.snapshot.id, into: parent)
+      try restic.restore(order.snapshot.id, into: parent) { bytes in
+        let purpose = "the volume's copy, whose sparse files restic before 0.15 fills in,"
+        if image == nil, bytes > order.snapshot.bytes { try room.require(bytes, for: purpose) }
+      }
     } else {
       try rsync.receive(order.pass, announcement: Self.receiveLine(), into: parent + "/data")
     }

@@ -241,6 +241,14 @@ public final class VolumeWorkers {
       if order.verb == .cancel { link.cancel() }
       if order.verb == .poll { link.chooseWay(order.offer, runner.directLinks) }
       if order.verb == .write { link.write(order, completion) } else { link.poll(completion) }
+    case .probe:
+      loop.submitWork(in: .outside) {
+        HostProbe.firstAnswering(among: order.addresses.compactMap { SocketAddress($0) })
+      } completion: {
+        var progress = VolumeProgress()
+        progress.answeringAddress = $0?.description ?? ""
+        completion(.success(progress))
+      }
     case .adopt, .retire:
       let directories = VolumeDirectories(parent: directory, id: id)
       let change = VolumeSwitch(parent: directory, operation: order.operation, ids: order.volumes.map(\.id))
@@ -249,7 +257,7 @@ public final class VolumeWorkers {
         { () -> Result<VolumeProgress, NodeFailure> in
           do {
             return .success(
-              try order.verb == .adopt ? change.run() : directories.retire())
+              try order.verb == .adopt ? change.run() : directories.retire(abandonedAt: order.abandonedAt))
           } catch {
             return .failure(.refused("\(error)"))
           }

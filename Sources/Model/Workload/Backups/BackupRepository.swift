@@ -19,7 +19,10 @@ public struct BackupRepository: Record, Hashable, Sendable {
   public var isScheduled = true
   /// When these settings were stored. No backup is late before that.
   public var since = WallTime(unixNanoseconds: 0)
-  public var interval = Interval.hours(6)
+  /// With `followsCost`, the longest time between two backups.
+  public var interval = BackupCost.intervalMax
+  /// The operator has chosen `interval`. Version 0.2.0 has not noted that.
+  public var isIntervalFixed = false
   /// A backup fails if it would pause tasks for longer.
   public var pauseMax = Interval.seconds(30)
   /// How many of the newest snapshots are kept, and of how many days and weeks the last one.
@@ -42,11 +45,17 @@ public struct BackupRepository: Record, Hashable, Sendable {
     field("IsScheduled", &isScheduled)
     field("Since", &since)
     field("Interval", &interval)
+    field("IsIntervalFixed", &isIntervalFixed, .sparse)
     field("MaxPause", &pauseMax)
     field("KeepLast", &keepLast)
     field("KeepDaily", &keepDaily)
     field("KeepWeekly", &keepWeekly)
   }
+
+  /// Whether each volume is backed up as often as its `BackupCost` allows.
+  public var followsCost: Bool { !isIntervalFixed && interval == BackupCost.intervalMax }
+  /// Whether more than the `keepLast` newest snapshots are to be kept.
+  public var keepsHistory: Bool { keepDaily > 0 || keepWeekly > 0 }
 
   /// Why these settings are refused; nil if they are fine.
   public var error: String? {

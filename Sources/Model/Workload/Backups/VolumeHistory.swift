@@ -15,6 +15,10 @@ public struct VolumeSnapshot: Record, Hashable, Sendable {
   public var pause = Interval.zero
   /// All its data was read back from the repository.
   public var isVerified = false
+  /// Somebody has asked for it, as before a risky change.
+  public var isManual = false
+  /// The version that was released of the job that writes to the volume; nil unless there was exactly one such job.
+  public var version: UInt64?
 
   public init() {}
 
@@ -25,6 +29,25 @@ public struct VolumeSnapshot: Record, Hashable, Sendable {
     field("Bytes", &bytes)
     field("Pause", &pause)
     field("IsVerified", &isVerified)
+    field("IsManual", &isManual, .sparse)
+    field("Version", &version, .sparse)
+  }
+}
+
+/// The copy of a volume on a node that was silent when the volume was brought up elsewhere. Its tasks may have gone on.
+public struct AbandonedCopy: Record, Hashable, Sendable {
+  public var nodeID = ""
+  /// When it was given up, by the leader's clock.
+  public var since = WallTime(unixNanoseconds: 0)
+  /// Where the node has set it aside with later changes; empty until the node has returned.
+  public var path = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("NodeID", &nodeID)
+    field("Since", &since)
+    field("Path", &path)
   }
 }
 
@@ -57,11 +80,19 @@ public struct VolumeHistory: Record, Hashable, Sendable {
   public var firstNodeID = ""
   /// Only in the history of the servers' state.
   public var findings = RepositoryFindings()
+  /// `BackupCost.interval` of the last backup; zero if that is not known.
+  public var affordableInterval = Interval.zero
+  /// The oldest first. One that turns out to be unchanged is dropped.
+  public var abandonedCopies: [AbandonedCopy] = []
+  /// When the volume last went back to a snapshot from before a step of its job, such as a migration.
+  public var stepsUndoneAt: WallTime?
 
   /// Stands for the servers' state where a volume's ID is expected.
   public static let stateID = "state"
   /// Bounds the record of a repository that allows no deletion.
-  private static let expiredMax = 200
+  public static let expiredMax = 200
+  /// Bounds the record of a volume that is backed up by hand very often.
+  private static let manualMax = 50
 
   public init() {}
 
@@ -84,29 +115,47 @@ public struct VolumeHistory: Record, Hashable, Sendable {
     field("MissedAt", &missedAt, .omitEmpty)
     field("FirstNodeID", &firstNodeID, [.sparse, .hidden])
     field("Findings", &findings, .hidden)
+    field("AffordableInterval", &affordableInterval, .sparse)
+    field("AbandonedCopies", &abandonedCopies, .sparse)
+    field("StepsUndoneAt", &stepsUndoneAt, .sparse)
   }
 
   /// The volume's ID.
   public var id: String { volume.config.id }
 
+  /// The time between two of its scheduled backups.
+  public func interval(in repository: BackupRepository) -> Interval {
+    repository.followsCost && kind != .state && affordableInterval > .zero ? affordableInterval : repository.interval
+  }
+
   /// When the next backup is due; nil if none is. A new volume gets some minutes in which to receive its first data.
   public func due(in repository: BackupRepository) -> WallTime? {
     guard repository.isScheduled, !isExcluded, kind != .deleted else { return nil }
-    let first = volume.createTime + min(repository.interval, .minutes(10))
-    return max(repository.since, snapshots.first.map { $0.time + repository.interval } ?? first)
+    let first = volume.createTime + min(repository.interval, BackupCost.intervalMin)
+    return max(repository.since, snapshots.first.map { $0.time + interval(in: repository) } ?? first)
   }
 
-  /// Adds the newest snapshot, and lets those expire that the retention does not keep. Days and weeks are in UTC, and
-  /// count only if they have a snapshot.
+  /// Adds the newest snapshot, and lets those expire that the retention does not keep. Periods are in UTC, and count
+  /// only if they have a snapshot.
+  ///
+  /// How far the history reaches does not depend on the interval. Unless neither days nor weeks are to be kept, it has
+  /// the last day's hours, `keepLast` quarters of a day, and a week of the snapshots that were taken by hand.
   public mutating func add(_ snapshot: VolumeSnapshot, in repository: BackupRepository) {
     snapshots.insert(snapshot, at: 0)
     failure = ""
-    var kept = Set(snapshots.prefix(repository.keepLast).map(\.id))
-    for (days, count) in [(Int64(1), repository.keepDaily), (7, repository.keepWeekly)] {
+    func lastOfEach(hours: Int64) -> [VolumeSnapshot] {
       var periods: Set<Int64> = []
-      let lastOfEach = snapshots.filter { periods.insert($0.time.unixSeconds / (days * 86400)).inserted }
-      kept.formUnion(lastOfEach.prefix(count).map(\.id))
+      return snapshots.filter { periods.insert($0.time.unixSeconds / (hours * 3600)).inserted }
     }
+    var wanted = Array(snapshots.prefix(repository.keepLast))
+    wanted += lastOfEach(hours: 24).prefix(repository.keepDaily)
+    wanted += lastOfEach(hours: 7 * 24).prefix(repository.keepWeekly)
+    if repository.keepsHistory {
+      wanted += lastOfEach(hours: 1).filter { snapshot.time - $0.time < .hours(24) }.prefix(25)
+      wanted += lastOfEach(hours: 6).prefix(repository.keepLast)
+      wanted += snapshots.filter { $0.isManual && snapshot.time - $0.time <= .hours(7 * 24) }.prefix(Self.manualMax)
+    }
+    var kept = Set(wanted.map(\.id))
     if let verified = snapshots.first(where: \.isVerified) { kept.insert(verified.id) }
     expired = Array((expired + snapshots.map(\.id).filter { !kept.contains($0) }).suffix(Self.expiredMax))
     snapshots.removeAll { !kept.contains($0.id) }
@@ -115,9 +164,11 @@ public struct VolumeHistory: Record, Hashable, Sendable {
 
 /// The request of `Nomadd.ChangeVolume`. The reply has the `ID` of its `VolumeActivity`.
 public struct VolumeChange: Record, Hashable, Sendable {
-  /// `include` and `exclude` concern the schedule. `retire`, `prune` and `survey` are the leader's own.
+  /// `include` and `exclude` concern the schedule. `retire`, `find`, `prune` and `survey` are the leader's own.
   public enum Action: String, WireEnum, Sendable {
     case backup, move, restore, include, exclude, retire, prune
+    /// Makes the record name the node that has the volume, after the state has gone back to before a move.
+    case find
     /// Compares the records with the repository.
     case survey
     /// Makes this cluster the repository's writer.
@@ -142,6 +193,8 @@ public struct VolumeChange: Record, Hashable, Sendable {
   public var companions: [String] = []
   /// Relative to the volume's top.
   public var path = ""
+  /// A move or a restore neither waits for its turn, nor for a node that is down to stop answering.
+  public var isForced = false
 
   /// The limit on the volumes of one change.
   public static let volumesMax = 32
@@ -163,11 +216,21 @@ public struct VolumeChange: Record, Hashable, Sendable {
     field("Name", &name)
     field("Companions", &companions)
     field("Path", &path, .omitEmpty)
+    field("IsForced", &isForced, .sparse)
   }
 }
 
 /// The progress of a `VolumeChange`. Only the leader knows it, and a new leader does not continue the change.
 public struct VolumeActivity: Record, Hashable, Sendable {
+  /// How far the change has come.
+  public enum Phase: Sendable {
+    case waiting, working
+    /// It is stopping the volumes' tasks, or has stopped them.
+    case switching
+  }
+
+  /// This is not sent.
+  public var phase = Phase.waiting
   public var id = ""
   public var change = VolumeChange()
   /// The current step in words, or the outcome of a change that has succeeded.
@@ -201,6 +264,8 @@ public struct VolumeBackupList: Record, Sendable {
   public var volumes: [VolumeHistory] = []
   /// By a volume's ID, a name that it shares with the other volumes of its job on its node.
   public var sets: NameMap<String> = [:]
+  /// By a volume's ID, the IDs of the jobs that write to it.
+  public var jobs: NameMap<[String]> = [:]
   /// The oldest first.
   public var activities: [VolumeActivity] = []
 
@@ -211,6 +276,7 @@ public struct VolumeBackupList: Record, Sendable {
     field("IsReadOnly", &isReadOnly)
     field("Volumes", &volumes, .neverNil)
     field("Sets", &sets, .neverNil)
+    field("Jobs", &jobs, .neverNil)
     field("Activities", &activities, .neverNil)
   }
 }

@@ -19,6 +19,8 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
     case adopt
     /// Stops offering the volume, and renames its directory.
     case retire
+    /// Tries to connect to `addresses`.
+    case probe
   }
 
   /// One of the three runs of rsync that make a copy.
@@ -52,7 +54,13 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   public var chunkNumber = 0
   /// For `poll`: what the other node has offered at its start.
   public var offer: DirectOffer?
+  /// For `retire`: the time after which a change is to be reported.
+  public var abandonedAt: WallTime?
+  /// For `probe`: the ways to another node, each as `HOST:PORT`.
+  public var addresses: [String] = []
 
+  /// Marks a client that knows `probe`.
+  public static let probeAttribute = NodeAttribute("nomadd.probes", "1")
   /// Marks a client that knows `companions`.
   public static let companionsAttribute = NodeAttribute("nomadd.volume_sets", "1")
 
@@ -78,6 +86,8 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
     field("IsLast", &isLast)
     field("ChunkNumber", &chunkNumber, .sparse)
     field("Offer", &offer, .sparse)
+    field("AbandonedAt", &abandonedAt, .sparse)
+    field("Addresses", &addresses, .sparse)
   }
 }
 
@@ -99,6 +109,10 @@ public struct VolumeProgress: Record, Hashable, Sendable {
   public var path = ""
   /// Where `adopt` or `retire` has put the former directory; empty if there was none.
   public var formerPath = ""
+  /// After `retire`: the directory has changed since `VolumeOrder.abandonedAt`.
+  public var hasChanged = false
+  /// After `probe`: an address that has answered; empty if none has.
+  public var answeringAddress = ""
   private var companions: [Companion] = []
 
   private struct Companion: Record, Hashable, Sendable {
@@ -146,6 +160,8 @@ public struct VolumeProgress: Record, Hashable, Sendable {
     field("NumbersChunks", &numbersChunks, .sparse)
     field("Offer", &offer, .sparse)
     field("DirectBytes", &directBytes, .sparse)
+    field("HasChanged", &hasChanged, .sparse)
+    field("AnsweringAddress", &answeringAddress, .sparse)
     field("Path", &path)
     field("FormerPath", &formerPath)
   }

@@ -85,6 +85,12 @@ public struct Deployment: Record, Hashable, Sendable {
   /// The description of the `running` status while nodes fetch images, before any allocation changes.
   public static let preparingDescription = "Deployment is fetching images"
 
+  /// The start of the description of a deployment that has not had its turn. What it waits for follows.
+  public static let waitingDescription = "Deployment is waiting for "
+
+  /// Whether it has not begun, because other work on its job's volumes came first.
+  public var awaitsTurn: Bool { statusDescription.hasPrefix(Self.waitingDescription) }
+
   /// In the description of a failure, this follows the names of the groups that a revert leaves as they are.
   public static let keptImageText = "may have converted its data, and keeps its new image"
 

@@ -80,6 +80,9 @@ public struct NetworkInterface: Record, Hashable, Sendable {
     }
   }
 
+  /// Its IP addresses, as the node has spelled them.
+  public var addressTexts: [String] { addresses.map(\.address) }
+
   var addresses: [Address] = []
   var device = ""
   var hardwareAddress = ""

@@ -18,4 +18,5 @@ package enum VolumeChangeField: String, BodyField {
   case name = "Name"
   case companions = "Companions"
   case path = "Path"
+  case isForced = "IsForced"
 }

@@ -83,6 +83,7 @@ package final class RepositoryView: ObjectView {
   package var location: String { json.text("Location") }
   package var isScheduled: Bool { json.flag("IsScheduled") }
   package var intervalNanos: Int64 { json.integer("Interval") }
+  package var isIntervalFixed: Bool { json.flag("IsIntervalFixed") }
   package var keepLast: Int64 { json.integer("KeepLast") }
   package var keepDaily: Int64 { json.integer("KeepDaily") }
   package var keepWeekly: Int64 { json.integer("KeepWeekly") }
@@ -94,6 +95,8 @@ package final class VolumeHistoryView: ObjectView {
   package var isExcluded: Bool { json.flag("IsExcluded") }
   package var snapshots: [VolumeSnapshotView] { json.views("Snapshots") }
   package var failure: String { json.text("Failure") }
+  package var affordableIntervalNanos: Int64 { json.integer("AffordableInterval") }
+  package var stepsUndoneAtNanos: Int64? { json["StepsUndoneAt"]?.integer }
 }
 
 package final class VolumeSnapshotView: ObjectView {
@@ -102,6 +105,8 @@ package final class VolumeSnapshotView: ObjectView {
   package var bytes: UInt64 { UInt64(clamping: json.integer("Bytes")) }
   package var pauseNanos: Int64 { json.integer("Pause") }
   package var isVerified: Bool { json.flag("IsVerified") }
+  package var isManual: Bool { json.flag("IsManual") }
+  package var version: Int64? { json["Version"]?.integer }
 }
 
 package final class VolumeActivityView: ObjectView {

@@ -49,6 +49,8 @@ struct Application {
   private(set) var mounts: [ComposeMount] = []
   /// The texts for `volume create`, each with a name for messages.
   var volumeFiles: [(name: String, bytes: [UInt8])] = []
+  /// The volume files beside a Compose file, whose settings go into those of `volumeFiles`.
+  var volumeAmendments: [(name: String, bytes: [UInt8])] = []
   var builds: [ImageBuild] = []
   var notes: [String] = []
   /// The files that were read, and those of them that are outside the folder.

@@ -9,6 +9,8 @@ struct ApplicationVolumes {
   private(set) var existing: [VolumeView]
   private var specifications: [String: RequestBody<VolumeField>] = [:]
   private var missing: [String] = []
+  /// The nodes that were chosen for missing volumes, by their names. The servers choose for the others.
+  private var homes: [String: NodeView] = [:]
   /// The existing volumes that lack a capability, each with it added.
   private var widened: [RequestBody<VolumeField>] = []
   /// The rows of the plan.
@@ -19,32 +21,82 @@ struct ApplicationVolumes {
     self.client = client
     namespace = running.namespace
     existing = try VolumeKind.host.list(client)
-    for (name, bytes) in application.volumeFiles { try describe(bytes, file: name, call) }
+    for (name, bytes) in application.volumeFiles {
+      if let volume = try Self.read(bytes, file: name, call) { specifications[volume.json.text("Name")] = volume }
+    }
+    for (name, bytes) in application.volumeAmendments {
+      if let volume = try Self.read(bytes, file: name, call) { amend(with: volume, file: name, application.job) }
+    }
     try plan(for: application.job, replacing: running.current, hasRun: running.hasRun)
   }
 
   private func exists(_ name: String) -> Bool { existing.contains { $0.name == name } }
 
   /// Takes a file of `volume create`. Those of CSI volumes are left to that command.
-  private mutating func describe(_ bytes: [UInt8], file: String, _ call: Invocation) throws {
+  private static func read(_ bytes: [UInt8], file: String, _ call: Invocation) throws -> RequestBody<VolumeField>? {
     do throws(SpecificationFile.Failure) {
       let content = try SpecificationFile.content(bytes, name: file, call, guessesJSON: true)
-      guard content.text("type") == "host" else { return }
-      specifications[content.text("name")] = try VolumeCommands.hostVolume(content)
+      return content.text("type") == "host" ? try VolumeCommands.hostVolume(content) : nil
     } catch {
       throw ClientError(text: "\(file): \(error.text)")
     }
   }
 
+  /// The file names a volume as the Compose file does, or in full. The services decide its capabilities.
+  private mutating func amend(with given: RequestBody<VolumeField>, file: String, _ job: JobView) {
+    let word = given.json.text("Name")
+    let spellings = [word, "\(namespace)--\(job.id)-\(word)", "\(job.id)-\(word)"]
+    let plain = { (name: String) in name.lowercased().replacing("_", with: "-") }
+    guard let name = specifications.keys.sorted().first(where: { spellings.map(plain).contains(plain($0)) }) else {
+      return changes.append(.init("volume", word, "not used: \(file) describes it, but no service mounts it"))
+    }
+    let fields: [VolumeField] = [
+      .requestedCapacityMinBytes, .requestedCapacityMaxBytes, .nodeID, .nodePool, .constraints, .pluginID, .parameters,
+    ]
+    for field in fields where given[field] != nil { specifications[name]?[field] = given[field] }
+  }
+
+  /// Reads the nodes, and chooses among them.
+  private mutating func place(for job: JobView) throws {
+    let nodes = try client.list("/v1/nodes", of: NodeView.self).map {
+      try client.get("/v1/node/" + $0.id, as: NodeView.self)
+    }
+    // A volume may also stand in a client's configuration.
+    missing.removeAll { name in nodes.contains { $0.hostVolumes[name]?.json.text("ID") == "" } }
+    // The servers refuse a second volume beside one that they have lost track of, but only if the choice is theirs.
+    guard !missing.isEmpty, !missing.contains(where: { name in nodes.contains { $0.hostVolumes[name] != nil } }) else {
+      return
+    }
+    let wanted = missing.map { VolumeView(json: (specifications[$0] ?? Self.plainVolume($0, for: job)).json) }
+    let placement = VolumePlacement(job: job, missing: wanted, existing: existing, nodes: nodes)
+    homes = try placement.choose { [client] rehearsal in
+      let body: RequestBody<JobRequestField> = [.job: rehearsal]
+      let answer = try client.json(client.put("/v1/job/\(job.id.percentEncoded())/plan", [], body))
+      return Set((answer["FailedTGAllocs"]?.object?.members ?? []).map(\.name))
+    }
+  }
+
+  private func rowsForMissing(of job: JobView) -> [DeployPlan.Change] {
+    guard !missing.isEmpty else { return [] }
+    // Nomad's servers have no such list, and the row is right without it.
+    let histories = (try? client.get(VolumeChanges.path, as: VolumeBackupsView.self))?.volumes ?? []
+    let hosts = Set(homes.values.map(\.id) + existing.filter { job.hostVolumes.contains($0.name) }.map(\.nodeID))
+    return missing.map { name in
+      var text = "new" + (homes[name].map { ", on \($0.name)" } ?? "")
+      if let bytes = specifications[name].map({ VolumeView(json: $0.json).requestedCapacityMaxBytes }), bytes > 0 {
+        text += ", holds \(binarySize(bytes))"
+      }
+      if hosts.count > 1 { text += "; the application's volumes are on \(hosts.count) hosts, and are saved apart" }
+      if histories.contains(where: { $0.kind == "deleted" && $0.volume.name == name && !$0.json.flag("IsOrphaned") }) {
+        text += "; it starts empty, and 'nomad volume restore \(name)' brings back its former data"
+      }
+      return .init("volume", name, text)
+    }
+  }
+
   private mutating func plan(for job: JobView, replacing current: JobView?, hasRun: Bool) throws {
     missing = job.hostVolumes.filter { !exists($0) }
-    if !missing.isEmpty {
-      // A volume may also stand in a client's configuration.
-      for stub in try client.list("/v1/nodes", of: NodeView.self) {
-        let offered = try client.get("/v1/node/" + stub.id, as: NodeView.self).hostVolumes
-        missing.removeAll { offered[$0]?.json.text("ID") == "" }
-      }
-    }
+    if !missing.isEmpty { try place(for: job) }
     if hasRun, let lost = current?.hostVolumes.first(where: missing.contains) {
       throw ClientError(
         text: "the volume \(lost) is gone, and a new one would be empty; bring it back with 'nomad volume restore', or "
@@ -55,12 +107,20 @@ struct ApplicationVolumes {
       guard let twin = current?.hostVolumes.first(where: { twins.contains($0) && exists($0) }) else { continue }
       throw ClientError(text: "\(name) would be a new, empty volume; to keep the data, write source = \(twin.quoted)")
     }
-    changes = missing.map { .init("volume", $0, "new") }
+    changes += rowsForMissing(of: job)
     for name in current?.hostVolumes ?? [] where !job.hostVolumes.contains(name) {
       changes.append(.init("volume", name, "no longer mounted; its data stays"))
     }
     for stub in existing where job.hostVolumes.contains(stub.name) {
       guard let wanted = specifications[stub.name].map({ VolumeView(json: $0.json) }) else { continue }
+      if wanted.requestedCapacityMaxBytes > stub.capacityBytes {
+        let size = binarySize(wanted.requestedCapacityMaxBytes).replacing(" ", with: "")
+        let text =
+          stub.capacityBytes == 0
+          ? "stays without a capacity, which only a new volume can get"
+          : "keeps its capacity until 'nomad volume grow \(stub.name) \(size)'"
+        changes.append(.init("volume", stub.name, text))
+      }
       func accessModes(of job: JobView?) -> Set<String> {
         let all = job?.taskGroups.flatMap(\.volumes).map(\.value) ?? []
         return Set(all.filter { $0.source == stub.name }.map(\.accessMode))
@@ -88,6 +148,8 @@ struct ApplicationVolumes {
       if let node = body[.nodeID]?.string {
         guard let id = NodeLookup.fullID(node, client, call) else { throw ClientError(text: "\(name) has no node") }
         body[.nodeID] = .string(id)
+      } else if let home = homes[name] {
+        body[.nodeID] = .string(home.id)
       } else {
         let companions = Self.companions(of: name, in: job)
         body[.nodeID] = existing.first { companions.contains($0.name) }.map { .string($0.nodeID) }
@@ -136,7 +198,7 @@ struct ApplicationVolumes {
 
 extension TaskGroupView {
   /// The names of the host volumes, without those of which each allocation has its own.
-  fileprivate var hostVolumes: [String] {
+  var hostVolumes: [String] {
     volumes.map(\.value).filter { $0.type != "csi" && !$0.perAlloc }.map(\.source)
   }
 }

@@ -51,11 +51,13 @@ extension Checkout {
     throw ClientError(text: "the last release was made from \(former); name the files that you want to deploy")
   }
 
+  private func volumeFiles() throws -> [(name: String, bytes: [UInt8])] {
+    try names.filter { $0.hasSuffix("volume.hcl") }.map { ($0, try invocation.system.read($0)) }
+  }
+
   /// Reads the volume files and the Dockerfile beside a job file.
   private func readNeighbors(of application: inout Application) throws {
-    for file in names where file.hasSuffix("volume.hcl") {
-      application.volumeFiles.append((file, try invocation.system.read(file)))
-    }
+    application.volumeFiles = try volumeFiles()
     guard names.contains("Dockerfile") else { return }
     let name = application.job.id
     let own = Set(application.job.images).filter {
@@ -83,6 +85,8 @@ extension Checkout {
     workplace.isPipeline = identity.place.isEmpty || !["", "false", "0"].contains(call.environment("CI") ?? "")
     workplace.tracked = tracked
     let hosts = call.flags.isGiven(.host) ? call.flags.strings(.host).filter { !$0.isEmpty } : nil
-    return try Application(compose: paths, hosts: hosts, at: workplace, running)
+    var application = try Application(compose: paths, hosts: hosts, at: workplace, running)
+    application.volumeAmendments = try volumeFiles()
+    return application
   }
 }

@@ -140,6 +140,7 @@ struct DeployPlan {
     "args": "command", "Meta[\(ImageReference.metaKey)]": "build", "Meta[nomadd_after]": "depends_on",
     "Count": "instances", "MemoryMB": "reserved memory", "memory_hard_limit": "memory limit", "CPU": "reserved CPU",
     "RestartPolicy": "restart", "Secret": "secrets",
+    "Meta[\(JobDefinition.restoreKey)]": "runs again after a restore",
   ]
 
   /// Only numbers are shown with their values. A text could be a secret that was not recognised.

@@ -1,4 +1,5 @@
 import HTTP
+import Workload
 
 /// `nomad job revert` without a version.
 enum FormerRelease {
@@ -15,7 +16,7 @@ enum FormerRelease {
 
   private static func content(of job: JobView) -> [JSONValue] {
     let metas = ([job.json] + job.taskGroups.map(\.json)).map { block in
-      JSONValue.object(block["Meta"]?.without("nomadd_restart").object ?? JSONObject()).sorted
+      JSONValue.object(block["Meta"]?.without("nomadd_restart", JobDefinition.restoreKey).object ?? JSONObject()).sorted
     }
     let rest = job.json.without(
       "Meta", "Version", "Stable", "Stop", "Status", "StatusDescription", "SubmitTime", "SubmittedBy", "NomadTokenID",

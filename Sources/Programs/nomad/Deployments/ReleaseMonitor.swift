@@ -155,6 +155,8 @@ struct ReleaseMonitor {
         text = state.placementFailure(of: group.name) ?? (awaited.isEmpty ? "waiting" : "waiting for " + awaited)
         if deployment.statusDescription == Deployment.preparingDescription {
           text = "checking images, secrets and volumes"
+        } else if deployment.statusDescription.hasPrefix(Deployment.waitingDescription) {
+          text = "waiting for " + deployment.statusDescription.dropFirst(Deployment.waitingDescription.count)
         }
       } else if all.allSatisfy({ $0.createIndex < job.jobModifyIndex }) {
         text = "keeps running"

@@ -186,6 +186,7 @@ enum FlagName: String, CustomStringConvertible {
   case reschedule
   case roleID = "role-id"
   case roleName = "role-name"
+  case rollback
   case rolling
   case s
   case schedulerAlgorithm = "scheduler-algorithm"
@@ -200,6 +201,7 @@ enum FlagName: String, CustomStringConvertible {
   case since
   case skipCanary = "skip-canary"
   case snapshot
+  case steps
   case stale
   case stat
   case state

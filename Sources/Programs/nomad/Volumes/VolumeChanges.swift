@@ -35,12 +35,16 @@ struct VolumeChanges {
     return client
   }
 
-  /// By name, or by a full or short ID. A deleted volume is found only if no other matches.
+  /// By name, or by a full or short ID. A deleted volume is found only if no other matches, and of several
+  /// with one name the last.
   func find(_ word: String) throws(ClientError) -> VolumeHistoryView {
     let all = word.isEmpty ? [] : try list().volumes
     var found = all.filter { $0.volume.name == word }
     if found.isEmpty { found = all.filter { Identifier(word).identifies($0.volume.id) } }
     if found.contains(where: { $0.kind != "deleted" }) { found.removeAll { $0.kind == "deleted" } }
+    if found.allSatisfy({ $0.kind == "deleted" && $0.isNamesake(of: found[0]) }) {
+      found = found.max { $0.snapshots.first?.timeNanos ?? 0 < $1.snapshots.first?.timeNanos ?? 0 }.map { [$0] } ?? []
+    }
     guard found.count == 1 else {
       let problem = found.isEmpty ? "no volume matches" : "several volumes match"
       throw ClientError(text: "\(problem) \(word.goQuoted); 'nomad volume backup status' lists their IDs")
@@ -107,7 +111,7 @@ struct VolumeChanges {
   }
 
   /// The first change takes along all volumes of the same node and namespace.
-  func move(_ volumes: [VolumeHistoryView], to node: String) throws(ClientError) {
+  func move(_ volumes: [VolumeHistoryView], to node: String, isForced: Bool = false) throws(ClientError) {
     let names = volumes.map(\.volume.name)
     if names.count > 1 { call.console.print("==> Moving \(names.joined(separator: ", "))".withoutControls()) }
     try restartingUsers(of: volumes) { () throws(ClientError) in
@@ -115,7 +119,9 @@ struct VolumeChanges {
         let volume = history.volume
         if volume.nodeID != node, try isOn(node, volume) { continue }
         let neighbours = volumes.map(\.volume).filter { $0.nodeID == volume.nodeID }.map { JSONValue.string($0.name) }
-        try perform([.action: "move", .nodeID: .string(node), .companions: .array(neighbours)], on: history)
+        try perform(
+          [.action: "move", .nodeID: .string(node), .companions: .array(neighbours), .isForced: .bool(isForced)],
+          on: history)
       }
     }
   }
@@ -136,9 +142,24 @@ struct VolumeChanges {
 
   /// Runs `body`, and then waits until the jobs that were serving from the volumes do so again, also to visitors.
   func restartingUsers(of volumes: [VolumeHistoryView], _ body: () throws(ClientError) -> Void) throws(ClientError) {
-    let before = try runningJobs(on: volumes)
-    let passing = try runningJobs(on: volumes, passingChecks: true)
+    let users = try users(of: volumes)
     try body()
+    try awaitReturn(of: users, to: volumes)
+  }
+
+  /// The jobs that are to run on the volumes after a change.
+  struct Users {
+    var running: Set<JobKey>
+    /// Those that are also to pass their checks.
+    var passing: Set<JobKey>
+  }
+
+  func users(of volumes: [VolumeHistoryView]) throws(ClientError) -> Users {
+    Users(running: try runningJobs(on: volumes), passing: try runningJobs(on: volumes, passingChecks: true))
+  }
+
+  func awaitReturn(of users: Users, to volumes: [VolumeHistoryView]) throws(ClientError) {
+    let (before, passing) = (users.running, users.passing)
     guard !before.isEmpty else { return }
     let end = call.system.now() + Self.startTimeout.nanoseconds
     let names = before.map(\.id).sorted().joined(separator: ", ")
@@ -188,8 +209,25 @@ struct VolumeChanges {
 extension VolumeBackupsView {
   /// The same for a job's volumes on one node; nil for a volume that is not listed.
   func setName(of id: String) -> String? { json["Sets"]?[id]?.string }
+
+  /// The IDs of the jobs that write to the volume.
+  func jobs(of id: String) -> [String] { json["Jobs"]?.texts(id) ?? [] }
+
+  /// The volume's snapshots, followed by those of the deleted volumes that had its name.
+  func restorableSnapshots(of history: VolumeHistoryView) -> [VolumeSnapshotView] {
+    let former = volumes.filter {
+      $0.kind == "deleted" && $0.volume.id != history.volume.id && $0.isNamesake(of: history)
+    }
+    return history.snapshots + former.flatMap(\.snapshots).sorted { $0.timeNanos > $1.timeNanos }
+  }
 }
 
 extension VolumeHistoryView {
   var label: String { kind == "state" ? "(cluster state)" : volume.name }
+
+  /// What a deleted namespace has left is no part of a later one of its name.
+  func isNamesake(of other: VolumeHistoryView) -> Bool {
+    volume.name == other.volume.name && volume.namespace == other.volume.namespace
+      && json.flag("IsOrphaned") == other.json.flag("IsOrphaned") && kind != "static" && other.kind != "static"
+  }
 }

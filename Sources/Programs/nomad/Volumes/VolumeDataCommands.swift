@@ -12,19 +12,24 @@ enum VolumeDataCommands {
         help: "Copies the volumes while their tasks run, stops them, copies the rest, and starts them on the node.\n"
           + "Their jobs' other volumes on the same host go along. All switch, or none.\n"
           + "The former copy is kept. After an interruption, repeat the command.\n"
-          + "The move goes on after Ctrl-C. To cancel it, move the volume to the node that it is on.", options: [only],
+          + "The move goes on after Ctrl-C. To cancel it, move the volume to the node that it is on.",
+        options: [only, Option(.force, help: "Do not wait for a release. Use a copy that the node has already.")],
         run: move),
       command(
         "restore", "Restore a volume from a backup", "<volume>...", 1...Int.max, "Error restoring volume",
         help: "Fetches a snapshot, stops the volume's tasks, and starts them on the restored data.\n"
-          + "Its job's other volumes on the same host go back to the same instant. The former copies are kept.",
+          + "The volumes that were saved with it go back to the same instant. The former copies are kept.\n"
+          + "Switch a lost host off first. Ends with 2 if a migration has yet to run again.",
         options: [
           Option(.snapshot, .string, "<id>", "The snapshot to restore. Default: the newest"),
           Option(.node, .string, "<node>", "Restore to this node. Default: the volume's own"),
           Option(.name, .string, "<name>", "Restore into a new volume, and leave the original alone."),
           only,
+          Option(.steps, help: "Run the migrations again that have run since the snapshot."),
+          Option(.rollback, help: "If there are such migrations, go back to the snapshot's release."),
+          Option(.force, help: "Go on although the former host answers, or a release is under way."),
           Option(.yes, help: "Do not ask for confirmation."),
-        ], run: restore),
+        ], run: VolumeRestore.run),
       command(
         "backup enable", "Back up all volumes and the cluster's state on a schedule", "[<repository>]", 0...1,
         "Error enabling backups",
@@ -86,7 +91,7 @@ enum VolumeDataCommands {
     }
     return [
       Option(.passwordFile, .string, "<path>", "Read the repository's password from this file."),
-      Option(.interval, .duration, "<duration>", default: GoDuration.text(usual.interval), "Time between backups."),
+      Option(.interval, .duration, "<duration>", "Time between backups. Default, or 0: 5m to 6h, by their cost"),
       Option(.maxPause, .duration, "<duration>", default: GoDuration.text(usual.pauseMax), "Longest pause of a task."),
       count(.keepLast, usual.keepLast, "Keep this many of the newest snapshots."),
       count(.keepDaily, usual.keepDaily, "Keep the last snapshot of this many days."),
@@ -117,44 +122,9 @@ enum VolumeDataCommands {
     let call = changes.call
     guard let node = NodeLookup.fullID(call.arguments.last ?? "", changes.client, call) else { return 1 }
     let named = try call.arguments.dropLast().map(changes.find)
-    try changes.move(call.flags.bool(.only) ? named : changes.withCompanions(named), to: node)
-    return 0
-  }
-
-  private static func restore(_ changes: VolumeChanges) throws -> Int32 {
-    let call = changes.call
-    // After a recovery, the snapshots are known only once the leader has read the repository.
-    _ = try changes.surveyedList()
-    var volumes = try call.arguments.map(changes.find)
-    let history = volumes[0]
-    guard let node = NodeLookup.fullID(call.flags.string(.node), changes.client, call) else { return 1 }
-    var wanted = call.flags.string(.snapshot)
-    let name = call.flags.string(.name)
-    if name.isEmpty, history.kind == "dynamic", let found = history.snapshots.first(where: { $0.id.hasPrefix(wanted) })
-    {
-      // The schedule may add a newer snapshot while the question is open.
-      if wanted.isEmpty { wanted = found.id }
-      let time = Timestamp(nanoseconds: found.timeNanos)
-      for other in call.flags.bool(.only) ? [] : try changes.withCompanions(volumes).dropFirst(volumes.count) {
-        if other.snapshots.contains(where: { $0.timeNanos == found.timeNanos }) {
-          volumes.append(other)
-        } else {
-          call.console.print("==> \(other.label) stays as it is: it has no snapshot of that instant".withoutControls())
-        }
-      }
-      let (verb, owner) = volumes.count > 1 ? ("go", "Their") : ("goes", "Its")
-      let warning =
-        "\(volumes.map(\.label).joined(separator: " and ")) \(verb) back to \(time.text) "
-        + "(\(time.age(at: call.system.now()))). \(owner) tasks restart."
-      guard ImpactWarnings(changes.client, call).confirm({ _ throws(ClientError) in [warning] }) else { return 1 }
-    }
-    let change: RequestBody<VolumeChangeField> = [
-      .action: "restore", .nodeID: .string(node), .snapshot: .string(wanted), .name: .string(name),
-      .companions: .array(volumes.dropFirst().map { .string($0.volume.id) }),
-    ]
-    try changes.restartingUsers(of: name.isEmpty ? volumes : []) { () throws(ClientError) in
-      try changes.perform(change, on: history)
-    }
+    try changes.move(
+      call.flags.bool(.only) ? named : changes.withCompanions(named), to: node,
+      isForced: call.flags.bool(.force))
     return 0
   }
 
@@ -199,7 +169,11 @@ enum VolumeDataCommands {
       return call.fail("The settings are stored, but backups are \(readOnly)")
     }
     call.console.print("==> Backups are on. Keep the password outside the cluster: no backup can be read without it.")
-    return flags.bool(.detach) ? 0 : try backUp([], changes)
+    if flags.bool(.detach) { return 0 }
+    let code = try backUp([], changes)
+    let list = try changes.list(in: changes.client.namespace.isEmpty ? "*" : nil)
+    for line in BackupPace(list).costs + BackupPace(list).advice { call.console.print("==> " + line.withoutControls()) }
+    return code
   }
 
   private static let readOnly =
@@ -249,22 +223,30 @@ enum VolumeDataCommands {
     if let history = try call.arguments.first.map(changes.find) {
       if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(history) }
       if !history.failure.isEmpty { call.console.print("The last backup failed: \(history.failure.withoutControls())") }
-      let rows = history.snapshots.map { snapshot -> [String] in
-        [
+      let all = try changes.list(in: history.volume.namespace).restorableSnapshots(of: history)
+      let rows = all.enumerated().map { position, snapshot -> [String] in
+        let notes = [
+          snapshot.version.map { "version \($0)" }, snapshot.isManual ? "by hand" : nil,
+          position < history.snapshots.count ? nil : "before the volume was made anew",
+        ]
+        return [
           String(snapshot.id.prefix(8)), Timestamp(nanoseconds: snapshot.timeNanos).text, binarySize(snapshot.bytes),
           "\(snapshot.pauseNanos / 1_000_000) ms", "\(snapshot.isVerified)",
+          notes.compactMap { $0 }.joined(separator: ", "),
         ]
       }
-      call.console.print(rows.isEmpty ? "No snapshots" : table([["ID", "Time", "Size", "Pause", "Read Back"]] + rows))
+      let heading = ["ID", "Time", "Size", "Pause", "Read Back", "Taken"]
+      call.console.print(rows.isEmpty ? "No snapshots" : table([heading] + rows))
       return 0
     }
     let list = try changes.list()
     if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(list) }
     let repository = list.repository
     if repository.isNull { throw ClientError(text: noRepository) }
-    let interval = GoDuration.text(.nanoseconds(repository.intervalNanos))
-    let schedule = list.isReadOnly ? readOnly : repository.isScheduled ? "every " + interval : "off"
-    let kept = "the last \(repository.keepLast), \(repository.keepDaily) daily, \(repository.keepWeekly) weekly"
+    let pace = BackupPace(list)
+    let schedule = list.isReadOnly ? readOnly : repository.isScheduled ? pace.schedule : "off"
+    var kept = "the last \(repository.keepLast), \(repository.keepDaily) daily, \(repository.keepWeekly) weekly"
+    if repository.keepDaily + repository.keepWeekly > 0 { kept += ", a day's hours, and a week of those by hand" }
     let location = repository.location.isEmpty ? "set up; a management token shows where" : repository.location
     call.console.print(keyValues([("Repository", location), ("Schedule", schedule), ("Keeps", kept)]))
     let rows = list.volumes.map { history -> [String] in
@@ -275,10 +257,12 @@ enum VolumeDataCommands {
       let remark = history.isExcluded ? " (excluded)" : history.failure.isEmpty ? "" : " (failing)"
       return [
         String(history.volume.id.prefix(8)), history.label, history.kind, last.map { binarySize($0.bytes) } ?? "",
-        "\(history.snapshots.count)", age + remark,
+        "\(history.snapshots.count)", pace.intervalText(of: history), age + remark,
       ]
     }
-    call.console.section("Volumes", table([["ID", "Name", "Kind", "Size", "Snapshots", "Last Backup"]] + rows))
+    call.console.section(
+      "Volumes", table([["ID", "Name", "Kind", "Size", "Snapshots", "Every", "Last Backup"]] + rows))
+    for line in pace.advice { call.console.print("\n" + line.withoutControls()) }
     return 0
   }
 }

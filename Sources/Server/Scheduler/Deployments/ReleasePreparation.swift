@@ -6,6 +6,8 @@ import Workload
 public protocol ReleaseNeeds {
   /// `ReleasePreparation.nodes`, once they have the images of the deployment; nil until then.
   func preparedNodes(of deployment: DeploymentID) -> [String: RecordID<NodeProfile>]?
+  /// The work on the job's volumes that has begun before its release, in words; nil if the release may begin.
+  func earlierWork(than job: Job) -> String?
   /// Why a task of the group would not get its variables; nil if nothing is known to be missing.
   func missingSecret(of group: JobGroup, in job: Job) -> String?
   /// The images of the group's tasks, apart from those that are known only when a task starts.
@@ -16,6 +18,8 @@ public protocol ReleaseNeeds {
 public struct ReleasePreparation: Hashable, Sendable {
   /// Why the version cannot start, so that its deployment must fail.
   public var obstacle: String?
+  /// See `ReleaseNeeds.earlierWork`. Nothing else is judged meanwhile, because a volume may be out of use.
+  public var awaited: String?
   /// What each node must fetch.
   public var images: [RecordID<NodeProfile>: [TaskImage]] = [:]
   /// By allocation name, where the new version is going to run.
@@ -52,6 +56,10 @@ public struct ReleasePreparation: Hashable, Sendable {
     guard let needs = draft.snapshot.releaseNeeds, deployment?.status != .successful,
       deployment.flatMap({ needs.preparedNodes(of: $0.id) }) == nil
     else { return nil }
+    if !job.isStable, changed.contains(where: { $0.update?.maxParallel ?? 0 > 0 }) {
+      awaited = needs.earlierWork(than: job)
+      if awaited != nil { return }
+    }
     // A scaling waits for room, as in Nomad, and so does an automatic revert, after which nobody would try again.
     // A stable version is no release, although all records of its allocations may be gone after a long outage.
     if hasRules, !job.isStable, job.origin != .scaling, job.origin != .automaticRevert {
@@ -69,9 +77,8 @@ public struct ReleasePreparation: Hashable, Sendable {
       }
     }
     // A preparation that has begun is also ended by the leader, who then corrects the description.
-    guard obstacle != nil || !images.isEmpty || deployment?.statusDescription == Deployment.preparingDescription else {
-      return nil
-    }
+    let hasBegun = deployment?.statusDescription == Deployment.preparingDescription || deployment?.awaitsTurn == true
+    guard obstacle != nil || !images.isEmpty || hasBegun else { return nil }
   }
 
   /// The groups that get new allocations for their old ones, and those that only get more.

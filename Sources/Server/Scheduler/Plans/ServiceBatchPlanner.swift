@@ -78,7 +78,9 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     deployments.finish(isIdle: draft.plan.placed.isEmpty && !reconcilers.contains(where: \.hasPendingUpdates))
     draft.plan.deployment = deployments.created
     if draft.deploymentID != nil { draft.plan.preparation = preparation }
-    if preparation?.images.isEmpty == false {
+    if let awaited = preparation?.awaited {
+      draft.plan.deployment?.statusDescription = Deployment.waitingDescription + awaited
+    } else if preparation?.images.isEmpty == false {
       draft.plan.deployment?.statusDescription = Deployment.preparingDescription
     }
     draft.plan.deploymentUpdates = deployments.updates

@@ -20,7 +20,7 @@ def backup(site):
     site.refuses("volume backup now db", "there is no repository")
     output = site.follow("backups.md", "$ export AWS", {"enable": "enable -keep-daily 90"})
     expect(len(re.findall("Snapshot .* was read back", output)), 2)
-    expect_in(output, "Tasks were paused")
+    expect_in(output, "Tasks were paused", "% of the time")
     expect(bool(re.search(r"Last backup of volumes: \w+ ago", site.nomad("status"))), True)
     site.follow("backups.md", "$ nomad volume backup status\n")
     # Each further change would upload the state again.
@@ -153,6 +153,8 @@ def rehearsal(site):
 def dead_host(site):
     site.two.kill()
     eventually(lambda: site.follow("backups.md", "$ nomad status"), 180, 2)
+    site.refuses("volume restore -yes -node one db", "two still answers", "switch it off")
+    site.two.run("ip link set eth0 down")
     site.follow("backups.md", "$ nomad volume restore -node")
     expect(site.await_counting("db"), site.one)
     expect(listing(site.directory("db")), site.content)

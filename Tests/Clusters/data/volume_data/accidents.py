@@ -131,7 +131,8 @@ def lost_host(site):
     site.says("Volume db: Its node is down.", "before the node went down", "nomad volume restore -node NODE")
     site.says("Bring two back. If it is lost and the volume has a backup")
     site.refuses("volume move db one", "is not ready")
-    site.nomad("volume restore -yes -node one db")
+    site.refuses("volume restore -yes -node one db", "two still answers")
+    site.nomad("volume restore -yes -force -node one db")
     site.await_counting("db")
     expect("volume delete" in site.nomad("status"), False)
     # The old copy stays as long as it is the only one.
@@ -141,6 +142,7 @@ def lost_host(site):
     expect(former.exists(), True)
     hidden.rename(site.directory("db"))
     wait("the old copy to be set aside", former.with_suffix(".former-1").exists, 120)
+    site.says("Its copy on two was written to after it had been replaced", f"{former.name}.former-1")
     site.await_counting("db")
     expect(listing(site.directory("db")), site.content)
 

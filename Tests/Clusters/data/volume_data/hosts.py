@@ -62,7 +62,9 @@ class Site:
         return concurrent.futures.ThreadPoolExecutor().submit(self.operator.attempt, f"nomad {line}")
 
     def enable(self, flags="-detach", password=PASSWORD, status=0):
-        command = f"{CREDENTIALS} RESTIC_PASSWORD={password} nomad volume backup enable {flags} {self.repository}"
+        command = f"{CREDENTIALS} RESTIC_PASSWORD={password} nomad volume backup enable"
+        # The schedule must not add a backup in the middle of a test.
+        command += f" -interval 6h {flags} {self.repository}"
         return self.operator.run(command, status)
 
     def restic(self, part, line):

@@ -59,7 +59,7 @@ export function enableButton(all) {
 /** The other volumes of the volume's job on its node; with a snapshot, only those that were saved at its instant. */
 function companions(volume, snapshot) {
   const {Sets, Volumes} = backups() ?? {};
-  return (Sets ? Volumes : []).filter(each => !snapshot || each.Snapshots.some(own => own.Time === snapshot.Time))
+  return (Sets ? Volumes : []).filter(each => !snapshot || restorable(backups(), each.Volume).some(own => own.Time === snapshot.Time))
     .map(each => each.Volume)
     .filter(({ID, PluginID}) => ID !== volume.ID && Sets[ID] === Sets[volume.ID] && PluginID === 'mkdir');
 }
@@ -86,6 +86,20 @@ export function moveButton(volume) {
   });
 }
 
+/** What else a restore in place does to the volume's application. */
+function cautions(volume, snapshot, others) {
+  const {Jobs = {}, Volumes = []} = backups() ?? {}, jobs = Jobs[volume.ID] ?? [];
+  const staying = Volumes.map(each => each.Volume).filter(each => each.Namespace === volume.Namespace &&
+    ![volume, ...others].some(({ID}) => ID === each.ID) && Jobs[each.ID]?.some(job => jobs.includes(job)));
+  return [
+    staying.map(each => ` ${each.Name} stays as it is.`),
+    snapshot.Version === undefined ? []
+      : ` It is from version ${snapshot.Version}. Migrations that have run since run again with the next deploy.`,
+    nodeRow(volume.NodeID)?.Status === 'ready' ? []
+      : ` Switch ${nodeName(volume.NodeID)} off first: its tasks may still run, and what they store is lost.`,
+  ].flat().join('');
+}
+
 function restore(volume, snapshot) {
   const nodes = usableNodes(), proposed = nodes.find(node => node.ID === volume.NodeID) ?? nodes[0];
   const others = companions(volume, snapshot);
@@ -93,7 +107,8 @@ function restore(volume, snapshot) {
     label: 'Restore', title: `Restore ${volume.Name}`, done: 'The restore has begun.', tone: 'danger',
     needs: capability(volume, 'host-volume-create'), values: {Name: '', NodeID: proposed?.ID ?? volume.NodeID},
     effect: ({Name}) => Name ? `A new volume gets this snapshot, and ${volume.Name} stays as it is.`
-      : 'Its tasks restart on this snapshot, without the later changes. The former copy is kept.' + along(others),
+      : 'Its tasks restart on this snapshot, without the later changes. The former copy is kept.' + along(others) +
+        cautions(volume, snapshot, others),
     fields: values => [field('New name, to restore beside it', values, 'Name', {}), nodeChoice(values, nodes)],
     command: ({Name, NodeID}) => nomad(volume, 'volume restore', `-snapshot=${short(snapshot.ID)}`,
       `-node=${nodeName(NodeID)}`, Name !== '' && `-name=${Name}`, short(volume.ID)),
@@ -113,9 +128,14 @@ export function activity(all, volume) {
     !last.HasEnded && last.SentBytes > 0 && ` (${bytes(last.SentBytes)} sent)`);
 }
 
+/** Its own, and those of the deleted volumes that had its name. */
+const restorable = (all, volume) => all.Volumes.filter(({Kind, IsOrphaned, Volume}) => Volume.ID === volume.ID ||
+  (Kind === 'deleted' && !IsOrphaned && Volume.Name === volume.Name && Volume.Namespace === volume.Namespace))
+  .flatMap(each => each.Snapshots);
+
 export const snapshots = (all, volume) => all && section('Snapshots',
   all.Repository ? actionButton(backUp(volume)) : enableButton(all),
-  table('Snapshots', historyOf(all, volume)?.Snapshots ?? [], [
+  table('Snapshots', restorable(all, volume), [
     {title: 'Snapshot', cell: each => [h('code', short(each.ID)), each.IsVerified && tag('read back')]},
     {title: 'Taken', cell: each => when(each.Time)},
     {title: 'Size', class: 'number', cell: each => bytes(each.Bytes)},

@@ -34,7 +34,9 @@ struct ReleasePreparer {
   /// Nil while a server of Nomad could become the leader, which would leave a held deployment waiting.
   func needs(_ core: ServerCore) -> StoredReleaseNeeds? {
     guard core.region.directory.allSupport(.preparedReleases) else { return nil }
-    return StoredReleaseNeeds(state: core.replica.state, hasACLs: core.configuration.acl.isEnabled, prepared: prepared)
+    return StoredReleaseNeeds(
+      state: core.replica.state, hasACLs: core.configuration.acl.isEnabled, prepared: prepared,
+      volumeActivities: core.volumeActivities)
   }
 
   /// The jobs that an earlier leader may have been preparing.
@@ -76,7 +78,13 @@ struct ReleasePreparer {
       let waiting = images.keys.filter { release.fetched[$0] != images[$0] }.sorted()
       var change = DeploymentChange(id)
       change.update = DeploymentUpdate(id, deployment.status, deployment.statusDescription)
-      if let reason = release.preparation.obstacle ?? release.failure {
+      if release.preparation.awaited != nil {
+        let awaited = Turns(core).awaited(byReleaseOf: job).map { Deployment.waitingDescription + $0 }
+        if awaited != nil, awaited == deployment.statusDescription || deployment.status != .running { continue }
+        if deployment.status == .running {
+          change.update = DeploymentUpdate(id, .running, awaited ?? Deployment.preparingDescription)
+        }
+      } else if let reason = release.preparation.obstacle ?? release.failure {
         Self.fail(deployment, because: reason, in: &change, state)
       } else if images.keys.contains(where: { state.node(NodeID($0))?.takesWork != true }) {
         // The evaluation alone is needed: its plan chooses other nodes.

@@ -11,6 +11,9 @@ struct StoredReleaseNeeds: ReleaseNeeds, Sendable {
   let state: StateStore
   let hasACLs: Bool
   let prepared: [DeploymentID: [String: RecordID<NodeProfile>]]
+  var volumeActivities: [VolumeActivity] = []
+
+  func earlierWork(than job: Job) -> String? { Turns(state, volumeActivities).awaited(byReleaseOf: job) }
 
   func preparedNodes(of deployment: DeploymentID) -> [String: RecordID<NodeProfile>]? { prepared[deployment] }
 

@@ -152,6 +152,7 @@ struct JobAdmitter: Sendable {
     let seesJob = submitter?.seesStoredJobs(in: request.key.namespace) ?? true
     if !refusals.isEmpty, !seesJob { refusals = ["version \(number) is no longer valid; read-job shows why"] }
     if !refusals.isEmpty { throw JobRejection(RequestError.list(refusals)) }
+    try repeatUndoneSteps(of: &reverted)
     var draft = try draft(reverted, isCopy: true, origin: .revert)
     draft.gatewayEntries = GatewayEntries.bodies(of: reverted)
     if seesJob { draft.warnings = warnings }
@@ -182,6 +183,7 @@ struct JobAdmitter: Sendable {
       throw JobRejection("The job runs no group \(unknown.quoted).", status: 400)
     }
     restarted.markRestart(of: Set(request.body.groups), as: job.version &+ 1)
+    if request.body.groups.contains(where: job.specification.order.isStep) { try repeatUndoneSteps(of: &restarted) }
     return .draft(try draft(restarted, isCopy: true))
   }
 
@@ -260,12 +262,25 @@ struct JobAdmitter: Sendable {
     StoredJob.setServerFields(of: &job, like: stored)
     // Otherwise running an unchanged file after a rolling restart would replace every allocation once more.
     job.copyRestartMarks(from: stored)
+    try repeatUndoneSteps(of: &job)
     do {
       for line in try ImageCatalog.pinImages(of: &job, in: state) { warnings += (warnings.isEmpty ? "" : "\n") + line }
     } catch {
       throw JobRejection("cannot read the pushed images: \(RequestError(error).sentence)")
     }
     return (job, stored, warnings)
+  }
+
+  /// Has the steps run again if a restore has taken one of the job's volumes back to before their last run.
+  private func repeatUndoneSteps(of job: inout JobDefinition) throws(JobRejection) {
+    guard OwnTables.histories.hasRows(in: state), !GroupOrder(job.groups).isEmpty else { return }
+    do {
+      if let time = try BackupCatalog(state).lastUndoing(of: Job(job))?.stepsUndoneAt {
+        job.repeatSteps(undoneAt: time)
+      }
+    } catch {
+      throw JobRejection("cannot tell whether a restore has undone its steps: \(RequestError(error).sentence)")
+    }
   }
 
   /// Rechecks the limits of a job that has changed since its admission.

@@ -115,7 +115,8 @@ struct RebootService: Service {
     let (state, now) = (core.replica.state, core.now.instant)
     guard let stored = try OwnTables.reboot.row(in: state), stored.status == .running else { return stepDue = nil }
     let observed = RebootStep.Observed(
-      waited: now - progressAt, steady: steadySince.map { now - $0 } ?? .zero, refusal: refusal)
+      waited: now - progressAt, steady: steadySince.map { now - $0 } ?? .zero, refusal: refusal,
+      volumeActivities: core.volumeActivities)
     let snapshot = PlannerSnapshot(state, planning.currentFleet(state))
     let next = RebootStep(stored, snapshot, RebootServers(core.region), observed, at: core.now.wall)
     let run = next.run

@@ -13,6 +13,7 @@ struct RebootStep {
     var steady = Interval.zero
     /// Why the current host has refused to reboot.
     var refusal: String?
+    var volumeActivities: [VolumeActivity] = []
   }
 
   /// The record as it should be now.
@@ -87,6 +88,9 @@ struct RebootStep {
     guard let node = node(turn) else { return stop("\(name) is no longer a node of the cluster") }
     if let reason = RebootPlan.inability(of: node).map({ "\(name) \($0)" }) ?? servers.obstacle(toRebooting: node) {
       return wait("Waiting, because \(reason)", orStop: reason)
+    }
+    if let work = Turns(state, observed.volumeActivities).awaited(byRebootOf: node.id) {
+      return wait("Waiting for \(work)", orStop: "\(work) has not ended, so \(name) was not rebooted")
     }
     run.hosts[turn].phase = .moving
     run.hosts[turn].bootID = node.bootID

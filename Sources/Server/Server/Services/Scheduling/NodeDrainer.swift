@@ -111,7 +111,11 @@ public struct DrainStep: Sendable {
       let decision = round.decide(node, allocations: allocations, hasMounts: hasMounts) { key, group in
         state.allocations(of: key).filter { $0.groupName == group }
       }
-      marks += decision.marks.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+      let mayWait = !decision.isDone
+      for (id, transition) in decision.marks.sorted(by: { $0.key < $1.key }) {
+        if mayWait, state.allocation(id).flatMap(Turns(state).awaited(byDrainOf:)) != nil { continue }
+        marks.append((id, transition))
+      }
       if decision.isDone, !Self.awaitsTasks(of: allocations, on: node) { done.append(NodeID(node.id)) }
     }
   }

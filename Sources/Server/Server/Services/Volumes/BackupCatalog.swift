@@ -59,6 +59,23 @@ struct BackupCatalog {
     return history.kind == .deleted && history.snapshots.isEmpty && history.missing.isEmpty ? nil : history
   }
 
+  /// The volume's snapshots, followed by those of the deleted volumes that had its name, as an application has left
+  /// them that was removed and deployed again.
+  func restorableSnapshots(of history: VolumeHistory) -> [VolumeSnapshot] {
+    let former = histories().filter {
+      $0.kind == .deleted && $0.id != history.id && $0.isOrphaned == history.isOrphaned
+        && ($0.volume.config.name, $0.volume.config.namespace)
+          == (history.volume.config.name, history.volume.config.namespace)
+    }
+    return history.snapshots + (history.kind == .static ? [] : former.flatMap(\.snapshots).sorted { $0.time > $1.time })
+  }
+
+  /// Of the job's volumes, the one whose restore has last undone a step; nil if none has.
+  func lastUndoing(of job: Job) throws -> VolumeHistory? {
+    let own = try state.hostVolumes(writtenBy: job).compactMap { try history(of: $0.config.id) }
+    return own.compactMap { history in history.stepsUndoneAt.map { ($0, history) } }.max { $0.0 < $1.0 }?.1
+  }
+
   /// Whether the repository had another writer at the last look. Before the first, that is the original cluster.
   func isReadOnly(forRaftCluster own: String?) -> Bool {
     guard repository != nil, let original = state.cluster?.clusterID else { return false }
@@ -81,6 +98,7 @@ struct BackupCatalog {
       }
       let sets = VolumeSets(in: query.state)
       list.sets = NameMap(list.volumes.map { (name: $0.id, value: sets.name(of: $0.id)) })
+      list.jobs = NameMap(list.volumes.map { (name: $0.id, value: sets.jobs[$0.id] ?? []) })
       let ids = Set(list.volumes.map(\.id))
       list.activities = activities.filter {
         ids.contains($0.change.volumeID) || $0.change.action == .survey || query.caller.rights.isManagement
@@ -128,7 +146,46 @@ extension VolumeBackupObservations {
     }
     for var history in histories where history.isVisible(with: rights) {
       if !rights.isManagement { history.hideRepository() }
-      add(history, on: history.volume.node.flatMap(state.node), in: catalog.repository, at: now)
+      let holder = history.kind == .dynamic ? state.strayHolders(of: history.volume).first : nil
+      add(history, on: history.volume.node.flatMap(state.node), holder: holder, in: catalog.repository, at: now)
+      for copy in history.abandonedCopies {
+        if let node = (try? NodeID(copy.nodeID)).flatMap(state.node) { add(copy, of: history, on: node) }
+      }
     }
+    let restored = histories.filter { $0.stepsUndoneAt != nil && $0.isVisible(with: rights) }
+    for job in state.writers(of: restored.map(\.volume)) {
+      // A record that cannot be read has a diagnostic of its own.
+      if let history = try? catalog.lastUndoing(of: job) { add(job, restoredIn: history) }
+    }
+  }
+}
+
+extension StateStore {
+  /// For the simulator's checks. Empty also if the volume's record cannot be read.
+  package func abandonedCopies(ofVolume id: String) -> [AbandonedCopy] {
+    (try? BackupCatalog(self).history(of: id))?.abandonedCopies ?? []
+  }
+
+  /// The ready nodes that offer the volume, if the node of its record is down or has stopped offering it.
+  func strayHolders(of volume: HostVolume) -> [Node] {
+    let status = volume.node.flatMap(status(ofNode:)) ?? Node.down
+    guard status == Node.down || volume.state == HostVolume.unavailable else { return [] }
+    var holders: [Node] = []
+    forEachNode { node in
+      if node.status == Node.ready, node.volumeIDs[volume.config.name] == volume.config.id { holders.append(node) }
+    }
+    return holders
+  }
+
+  /// The node to which the volume has moved unknown to this state, which was restored from before that.
+  ///
+  /// An interrupted move can leave a second copy too, which is outdated. So the node of the record must show that it has
+  /// set the volume aside, and is not merely unable to offer it.
+  func newHome(of volume: HostVolume) -> Node? {
+    guard volume.state == HostVolume.unavailable, let former = volume.node.flatMap(node), former.status == Node.ready,
+      FormerCopy.all(in: former.attribute(FormerCopy.attribute)).contains(where: { $0.volumeID == volume.config.id }),
+      case let holders = strayHolders(of: volume), holders.count == 1
+    else { return nil }
+    return holders[0]
   }
 }

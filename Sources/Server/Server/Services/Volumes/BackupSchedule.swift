@@ -12,14 +12,19 @@ struct BackupSchedule {
     var node: NodeID?
     /// The time before it is tried again.
     let pause: Interval
+    /// It is not yet so late that it would rather not wait for its turn.
+    var mayWait = false
   }
 
   /// The changes that must not be repeated before these times.
   private var pauses: [VolumeChange: Instant] = [:]
   /// The state in the repository lacks a snapshot's record, or a volume's new node. A new leader has to assume so.
   private var isUploadDue = true
+  /// What the saved state lacks is more than a snapshot's record. A new leader has to assume that too.
+  private var hasMoved = true
   /// Something has happened that calls for a survey, even if backups are not scheduled.
   private var isSurveyDue = false
+  private var hasPruneFailed = false
 
   static let upload = VolumeChange(.backup, of: VolumeHistory.stateID)
   static let survey = VolumeChange(.survey, of: VolumeHistory.stateID)
@@ -30,18 +35,28 @@ struct BackupSchedule {
 
   /// The most urgent first. `isBackingUp` defers the upload of the state, so that one serves a whole round of backups.
   mutating func duties(_ catalog: BackupCatalog, isReadOnly: Bool, isBackingUp: Bool, at now: Moment) -> [Duty] {
-    var duties = Self.retirements(in: catalog.state)
+    var duties = Self.findings(in: catalog.state)
+    if BackupCatalog.isUsed(in: catalog.state) { duties += Self.retirements(in: catalog.state) }
     if let repository = catalog.repository {
       let histories = isReadOnly ? [] : catalog.histories()
       for history in histories {
-        let isOutdated = history.kind == .state && isUploadDue && !isBackingUp
+        // Frequent backups of many volumes share an upload.
+        let isAffordable =
+          !repository.followsCost
+          || history.snapshots.first.map { $0.time + history.affordableInterval <= now.wall } ?? true
+        let isOutdated = history.kind == .state && isUploadDue && !isBackingUp && (isAffordable || hasMoved)
         guard Self.needsBackup(history, isOutdated: isOutdated, in: repository, catalog.state, at: now.wall) else {
           continue
         }
-        let pause = min(Self.retryDelay, repository.interval)
-        duties.append(Duty(change: VolumeChange(.backup, of: history.id), node: history.volume.node, pause: pause))
+        duties.append(
+          Duty(
+            change: VolumeChange(.backup, of: history.id), node: history.volume.node,
+            pause: min(Self.retryDelay, history.interval(in: repository)),
+            mayWait: now.wall < (history.due(in: repository) ?? now.wall) + VolumeQueue.backupPatience))
       }
-      if repository.isScheduled, histories.contains(where: { !$0.expired.isEmpty }) {
+      if repository.isScheduled, let most = histories.map(\.expired.count).max(), most > 0 {
+        // With frequent backups, a day's expired snapshots would not fit into the record.
+        if most >= VolumeHistory.expiredMax / 2, !hasPruneFailed { pauses[Self.prune] = nil }
         duties.append(Duty(change: Self.prune, pause: min(repository.interval * 4, .hours(24))))
       }
       if repository.isScheduled || isSurveyDue { duties.append(Duty(change: Self.survey, pause: .zero)) }
@@ -51,10 +66,12 @@ struct BackupSchedule {
   }
 
   mutating func handleQueued(_ duty: Duty, at now: Instant) { pauses[duty.change] = now + duty.pause }
-  mutating func handleStart(of change: VolumeChange) { if change == Self.upload { isUploadDue = false } }
+  mutating func handleStart(of change: VolumeChange) {
+    if change == Self.upload { (isUploadDue, hasMoved) = (false, false) }
+  }
   mutating func handleNewSettings() { pauses = [:] }
 
-  mutating func handleEnd(of change: VolumeChange, succeeded: Bool, at now: Instant) {
+  mutating func handleEnd(of change: VolumeChange, succeeded: Bool, isManual: Bool, at now: Instant) {
     // A duty has no companions until it is queued.
     var change = change
     change.companions = []
@@ -67,11 +84,20 @@ struct BackupSchedule {
       isUploadDue = false
     case (.backup, true):
       pauses[change] = nil
-      if change == Self.upload { requestSurvey() } else { isUploadDue = true }
-    case (.move, true), (.restore, true), (.include, true), (.exclude, true): isUploadDue = true
+      if change != Self.upload { isUploadDue = true }
+      guard change == Self.upload, isManual else { break }
+      requestSurvey()
+      if hasPruneFailed { pauses[Self.prune] = nil }
+    case (.move, true), (.restore, true), (.find, true), (.include, true), (.exclude, true):
+      (isUploadDue, hasMoved) = (true, true)
+    case (.prune, _):
+      hasPruneFailed = !succeeded
+      guard hasPruneFailed else { break }
+      pauses[change] = min(pauses[change] ?? now + Self.retryDelay, now + Self.retryDelay)
+      requestSurvey()
     // The cause may be another writer, or a snapshot that is gone.
-    case (.backup, false), (.restore, false), (.prune, false): requestSurvey()
-    case (.retire, true), (.prune, true), (.listFiles, true), (.readFile, true), (_, false): break
+    case (.backup, false), (.restore, false): requestSurvey()
+    case (.retire, true), (.listFiles, true), (.readFile, true), (_, false): break
     }
   }
 
@@ -89,6 +115,14 @@ struct BackupSchedule {
     // A snapshot from the future means that a clock was wrong.
     let isMisdated = history.snapshots.first.map { $0.time > now + .hours(1) } ?? false
     return due <= now || isOutdated || isMisdated || !history.failure.isEmpty
+  }
+
+  private static func findings(in state: StateStore) -> [Duty] {
+    state.hostVolumes.compactMap { volume in
+      state.newHome(of: volume).map {
+        Duty(change: VolumeChange(.find, of: volume.config.id), node: $0.id, pause: .seconds(30))
+      }
+    }
   }
 
   /// The copies on other nodes than a volume's own. That node must offer the volume, so the only copy is never retired.

@@ -20,8 +20,8 @@ struct RepositorySurvey: Sendable {
   /// Why that state cannot be read. The survey goes on, because a damaged state must not prevent a take-over.
   private var failure = ""
 
-  /// A history must fit into one variable.
-  private static let snapshotsMax = 160, missingMax = 30
+  /// A history must fit into one variable, and the retention keeps fewer.
+  private static let snapshotsMax = 400, missingMax = 30
 
   /// Blocks. `own` is the history of the servers' state.
   init(

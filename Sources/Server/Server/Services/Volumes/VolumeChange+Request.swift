@@ -49,7 +49,7 @@ extension VolumeChange {
     }
     if history.needsManagement { try query.caller.require(.management) }
     switch action {
-    case .retire, .prune, .survey: throw RequestError.invalid("only the leader may \(action.rawValue)")
+    case .retire, .find, .prune, .survey: throw RequestError.invalid("only the leader may \(action.rawValue)")
     case .backup, .include: break
     case .takeOver: try query.caller.require(.management)
     case .restore where !name.isEmpty, .listFiles, .readFile:
@@ -71,6 +71,13 @@ extension VolumeChange {
 }
 
 extension BackupRepository {
+  /// A request's interval, of which zero leaves the choice to the schedule.
+  private struct GivenInterval: Record {
+    var interval: Interval?
+
+    mutating func declare(_ field: inout Fields) { field("Interval", &interval) }
+  }
+
   /// These settings with the fields of a request in their place. What it does not name stays, except that no secret
   /// follows to another location.
   func changed(by request: RawSpan) throws -> BackupRepository {
@@ -79,6 +86,10 @@ extension BackupRepository {
     var changed = stays ? self : withoutSecrets
     var reader = MessagePackReader(request)
     try Fields.read(&reader) { changed.declare(&$0) }
+    if let interval = try GivenInterval(decoding: request).interval {
+      changed.isIntervalFixed = interval != .zero
+      if interval == .zero { changed.interval = BackupCost.intervalMax }
+    }
     // The same repository at another address needs no new key, which a rebuilt cluster must not add.
     if posted.stateID == stateID { changed.clientPassword = clientPassword }
     guard stays else { return changed }

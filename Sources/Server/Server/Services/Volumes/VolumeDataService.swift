@@ -29,7 +29,8 @@ struct VolumeDataService: Service {
   mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     leadershipLost(&core, &effects)
     leadingSince = core.now.wall
-    guard BackupCatalog.isUsed(in: core.replica.state) else { return }
+    // Even a state that knows of no move may have been restored from before one.
+    guard BackupCatalog.isUsed(in: core.replica.state) || !core.replica.state.hostVolumes.isEmpty else { return }
     // The state may have been restored, and so be older than the repository.
     if BackupCatalog(core.replica.state).repository != nil {
       queue.add(BackupSchedule.survey, using: &effects.random)
@@ -118,13 +119,16 @@ struct VolumeDataService: Service {
     let catalog = BackupCatalog(query.state)
     let change = try VolumeChange(requested: query, catalog, using: &effects.random).withCompanions(catalog)
     try Self.requireOwnServers(core)
-    // This plan only refuses an impossible change early. The one that runs is made when the change's turn comes.
-    let plan = try VolumePlan(change, catalog, newID: "new", at: query.now)
-    if change.action == .listFiles || change.action == .readFile {
+    // This plan only refuses an impossible change early. The one that runs is made when the change's turn comes, and
+    // a reboot makes it look impossible until then.
+    let outcome = Result { try VolumePlan(change, catalog, newID: "new", at: query.now) }
+    let plan = Turns(core).reboot(awaitedBy: change) == nil ? try outcome.get() : try? outcome.get()
+    if let plan, change.action == .listFiles || change.action == .readFile {
       return try read(change, plan, for: request.caller, isManagement: query.caller.rights.isManagement, &core)
     }
     guard !queue.isFull else { throw RequestError.coded(429, "too many volumes are waiting; try again") }
-    let id = queue.add(change, on: plan.source, needsUpload: plan.steps.contains(.backup), using: &effects.random)
+    let node = try catalog.history(of: change.volumeID)?.volume.node
+    let id = queue.add(change, on: node, isManual: true, using: &effects.random)
     queueChanged(&core)
     core.respond(request.caller, &effects, with: EncodedFields("ID", id))
   }
@@ -156,6 +160,7 @@ struct VolumeDataService: Service {
     let isReadOnly = catalog.isReadOnly(forRaftCluster: core.region.raft.cluster)
     let duties = schedule.duties(catalog, isReadOnly: isReadOnly, isBackingUp: queue.hasBackup, at: core.now)
     for duty in duties where queue.hasRoom(for: duty) {
+      if duty.mayWait, Turns(core).awaited(by: duty.change) != nil { continue }
       queue.add(duty.change.withCompanions(catalog), on: duty.node, using: &effects.random)
       schedule.handleQueued(duty, at: core.now.instant)
     }
@@ -189,7 +194,7 @@ struct VolumeDataService: Service {
     for index in queue.entries.indices {
       var entry = queue.entries[index]
       if case .waiting = entry.stage, !queue.isBlocked(at: index),
-        !entry.change.volumeIDs.contains(where: volumes.isChanging)
+        !entry.change.volumeIDs.contains(where: volumes.isChanging), Self.hasTurn(&entry, core)
       {
         start(&entry, &core, &effects)
       }
@@ -207,6 +212,24 @@ struct VolumeDataService: Service {
     return true
   }
 
+  /// The schedule has asked already for the changes that it begins.
+  @inline(never)
+  private static func hasTurn(_ entry: inout VolumeQueue.Entry, _ core: ServerCore) -> Bool {
+    let now = core.now.instant
+    let turn = entry.turn ?? (since: now, askAt: now)
+    let isImpatient = entry.change.action == .backup && now - turn.since >= VolumeQueue.backupPatience
+    if entry.isManual, !entry.isCancelled, !isImpatient {
+      guard now >= turn.askAt else { return false }
+      if let work = Turns(core).awaited(by: entry.change) {
+        entry.turn = (turn.since, now + VolumeQueue.turnInterval)
+        entry.activity.text = "Waiting for \(work)"
+        return false
+      }
+    }
+    entry.turn = nil
+    return true
+  }
+
   // This is rare, and copies the core. Inlined, it would look like a copy in every turn to the gate `copies`.
   @inline(never)
   private mutating func start(_ entry: inout VolumeQueue.Entry, _ core: inout ServerCore, _ effects: inout Effects) {
@@ -214,7 +237,8 @@ struct VolumeDataService: Service {
       let catalog = BackupCatalog(core.replica.state)
       let plan = try VolumePlan(entry.change, catalog, newID: entry.activity.id, at: core.now.wall)
       let origin = try StateOrigin(core, leadingSince: leadingSince)
-      entry.stage = .running(VolumeOperation(entry.activity, plan, by: origin, at: core.now.wall))
+      entry.stage = .running(
+        VolumeOperation(entry.activity, plan, by: origin, isManual: entry.isManual, at: core.now.wall))
       schedule.handleStart(of: entry.change)
     } catch {
       entry.activity.hasEnded = true
@@ -231,11 +255,14 @@ struct VolumeDataService: Service {
     } else {
       effects.log.log(
         .error, "nomad.volumes", "failed", ["action": action, "volume_id": id, "error": activity.failure])
-      do { try Self.recordFailure(of: activity, &core, &effects) } catch {
+      // A release that begins during a backup can spoil its pause. The schedule tries again, and reports if it is late.
+      let isOvertaken = !entry.isManual && Turns(core).awaited(by: entry.change) != nil
+      do { if !isOvertaken { try Self.recordFailure(of: activity, &core, &effects) } } catch {
         effects.log.log(.error, "nomad.volumes", "cannot record a failure", ["error": RequestError(error).text])
       }
     }
-    schedule.handleEnd(of: entry.change, succeeded: activity.failure.isEmpty, at: core.now.instant)
+    schedule.handleEnd(
+      of: entry.change, succeeded: activity.failure.isEmpty, isManual: entry.isManual, at: core.now.instant)
     entry.stage = .ending(lastWrite: core.region.raft.lastLogIndex)
   }
 
@@ -251,7 +278,7 @@ struct VolumeDataService: Service {
     case .backup: (history.failure, history.isFailurePublic) = (activity.failure, activity.isFailurePublic)
     case .prune: history.pruneFailure = activity.failure
     case .survey: history.findings.failure = activity.failure
-    case .move, .restore, .include, .exclude, .retire, .takeOver, .listFiles, .readFile: return
+    case .move, .restore, .include, .exclude, .retire, .find, .takeOver, .listFiles, .readFile: return
     }
     try OwnTables.histories.write(history, id: history.id, &core, &effects)
   }

@@ -17,8 +17,11 @@ struct VolumeOperation {
     case nodes
     /// What the target has yet to fetch.
     case images([ImageFetch], isCalling: Bool)
+    /// The call that the target has yet to get.
+    case probe(VolumeOrder, SilentNode)
     case plans(batch: UInt64?)
     case users(until: Instant)
+    case turn(until: Instant, askAt: Instant)
     /// The entry has no index while a transfer of leadership postpones it.
     case entry(LogIndex?)
     case tool(Result<ToolOutcome, any Error>?)
@@ -34,6 +37,9 @@ struct VolumeOperation {
   private var plan: VolumePlan
   private let origin: StateOrigin
   private let began: WallTime
+  private let isManual: Bool
+  /// For a backup, each volume's `VolumeSnapshot.version` when it began.
+  private var versions: [UInt64?] = []
   private var position = 0
   /// The volume whose turn it is, in a step that takes one after the other.
   private var part = 0
@@ -45,10 +51,14 @@ struct VolumeOperation {
   private var isWithheld = false
   private var remarks: [String] = []
 
+  /// How long it waits for tasks to stop, and for its turn. A node keeps an unfinished copy a little longer.
   private static let stopTimeout = Interval.minutes(15)
 
-  init(_ activity: VolumeActivity, _ plan: VolumePlan, by origin: StateOrigin, at now: WallTime) {
+  /// `isManual`: a user has asked for the change.
+  init(_ activity: VolumeActivity, _ plan: VolumePlan, by origin: StateOrigin, isManual: Bool, at now: WallTime) {
     self.activity = activity
+    self.activity.phase = .working
+    self.isManual = isManual
     self.plan = plan
     self.origin = origin
     began = now
@@ -72,7 +82,7 @@ struct VolumeOperation {
   ) {
     do {
       if isCancelled, plan.steps.dropFirst(position + 1).contains(.adopt) {
-        throw RequestError.refused("the move was cancelled by a later one")
+        throw RequestError.refused("the \(activity.change.action.rawValue) was cancelled by a later one")
       }
       while position < plan.steps.count {
         if case .nothing = wait { wait = try begin(plan.steps[position], &planning, &core, &effects) }
@@ -107,6 +117,7 @@ struct VolumeOperation {
   private mutating func release(_ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects) {
     guard isWithheld else { return }
     isWithheld = false
+    activity.phase = .working
     for volume in plan.parts.flatMap({ [$0.history.volume, $0.target] }) {
       planning.withhold(volume, false, &core, &effects)
     }
@@ -122,7 +133,11 @@ struct VolumeOperation {
       effects.log.log(.info, "nomad.volumes", "starting a step", ["volume_id": plan[part].history.id, "step": name])
     }
     switch step {
-    case .backup: return work([.backup], "Backing up")
+    case .backup:
+      versions = plan.parts.map { core.replica.state.releasedVersion(writingTo: $0.target) }
+      return work([.backup], "Backing up")
+    case .probeFromLeader, .probeFromTarget: return probe(fromLeader: step == .probeFromLeader, &core)
+    case .awaitTurn: return .turn(until: core.now.instant + Self.stopTimeout, askAt: core.now.instant)
     case .measure, .confirm: return work([.measure], "Measuring")
     case .restore: return work([.restore], "Fetching snapshot \(plan[part].snapshot.id.prefix(8))")
     case .copy(.live):
@@ -137,6 +152,7 @@ struct VolumeOperation {
       if core.hasPlantedBug(.commitBeforeAdopt) { plan.commitEarly() }
       let batch = planning.openBatch
       isWithheld = true
+      activity.phase = .switching
       for one in plan.parts { planning.withhold(one.history.volume, true, &core, &effects) }
       // Withholding the first volume can begin a batch that still sees the others.
       return .plans(batch: plan.parts.count > 1 ? planning.openBatch : batch)
@@ -150,7 +166,10 @@ struct VolumeOperation {
       core.proposeInternal(try core.entry(.hostVolumeUpsert, upsert), &effects)
       core.recordChange(to: [.namespaceUse(plan.target.config.namespace)])
       return .entry(nil)
-    case .record:
+    case .record, .noteLosses:
+      if step == .noteLosses {
+        plan.noteLosses(isRestore: plan.steps.contains(.restore), core.replica.state, at: core.now.wall)
+      }
       for one in plan.parts { try OwnTables.histories.write(one.history, id: one.history.id, &core, &effects) }
       return .entry(nil)
     case .checkWriter:
@@ -168,6 +187,30 @@ struct VolumeOperation {
     case .upload: return try upload(&core, &effects)
     case .prune: return try prune(&core)
     }
+  }
+
+  private mutating func probe(fromLeader: Bool, _ core: inout ServerCore) -> Wait {
+    let state = core.replica.state
+    guard let silent = SilentNode(plan.source, in: state), !core.hasPlantedBug(.silenceCountsAsDeath) else {
+      return .tool(.success(.done))
+    }
+    activity.text = "Making sure that \(silent.name) is off"
+    if fromLeader, let probe = core.configuration.probe {
+      core.offLoop("probe", in: .outside) {
+        probe(silent.addresses)
+      } then: { [id = activity.id] server, answering, _ in
+        let refusal = answering.map { RequestError.refused(silent.refusal(answeringAt: $0)) }
+        server.volumeData.update(id) { $0.wait = .tool(refusal.map { .failure($0) } ?? .success(.done)) }
+      }
+      return .tool(nil)
+    }
+    guard !fromLeader, let target = plan.target.node.flatMap(state.node),
+      target.attribute(VolumeOrder.probeAttribute.name) != nil
+    else { return .tool(.success(.done)) }
+    var order = VolumeOrder()
+    (order.verb, order.nodeID, order.volume) = (.probe, "\(target.id)", plan.target.config)
+    order.addresses = silent.addresses.map(\.description)
+    return .probe(order, silent)
   }
 
   private mutating func saveImages(_ core: inout ServerCore) -> Wait {
@@ -224,6 +267,7 @@ struct VolumeOperation {
       order.step = turn
       order.snapshot = plan[part].snapshot
       order.pass = pass
+      if verb == .retire { order.abandonedAt = plan[part].history.abandonedCopy(on: order.nodeID)?.since }
       if verb == .backup || verb == .restore { order.repository = plan.repository.forVolumes }
       return order
     }
@@ -267,6 +311,29 @@ struct VolumeOperation {
   {
     switch wait {
     case .nothing: return true
+    case .turn(let until, let askAt):
+      guard core.isDue(askAt) else { return false }
+      guard let work = Turns(core).awaited(by: activity.change, hasBegun: true) else { return true }
+      if core.isDue(until) { throw RequestError.refused("\(work) has not ended; try again when it has") }
+      activity.text = "Waiting for \(work)"
+      wait = .turn(until: until, askAt: core.now.instant + VolumeQueue.turnInterval)
+      return false
+    case .probe(let order, let silent):
+      wait = .tool(nil)
+      let name = Self.name(of: plan.target.node, core)
+      NodeCall.volumeWork.send(order, to: try NodeID(order.nodeID), &core, &effects) {
+        [id = activity.id] server, answer, _ in
+        let refusal: String? =
+          switch answer.map(\.answeringAddress) {
+          case .success(""): nil
+          case .success(let address): silent.refusal(answeringAt: address.prefix(64))
+          case .failure(let failure): "\(name) does not answer (\(failure.text)); try again when it does"
+          }
+        let result: Result<ToolOutcome, any Error> =
+          refusal.map { .failure(RequestError.refused($0)) } ?? .success(.done)
+        server.volumeData.update(id) { $0.wait = .tool(result) }
+      }
+      return false
     case .plans(let batch): return batch == nil || batch != planning.openBatch
     case .entry(nil):
       if !core.hasPostponed { wait = .entry(core.region.raft.lastLogIndex) }
@@ -363,12 +430,27 @@ struct VolumeOperation {
       }
     case .backup:
       for (index, reply) in reply.parts.enumerated() { try add(reply.result ?? VolumeSnapshot(), to: index) }
-      if let pause = reply.result?.pause, pause > .zero {
-        remarks.append("Tasks were paused for \(pause.nanoseconds / 1_000_000) ms.")
+      noteCost(pause: reply.result?.pause ?? .zero, core)
+    case .retire:
+      // A survey may have changed the record since the plan was made.
+      guard let node = plan.source?.description, var copy = plan[part].history.abandonedCopy(on: node),
+        var history = try BackupCatalog(core.replica.state).history(of: plan[part].history.id)
+      else { break }
+      history.forgetAbandonedCopy(on: node)
+      copy.path = reply.formerPath
+      if reply.hasChanged, !copy.path.isEmpty, !core.hasPlantedBug(.changedCopyIsForgotten) {
+        history.abandonedCopies.append(copy)
+        remarks.append("It was written to after it had been replaced.")
       }
+      try OwnTables.histories.write(history, id: history.id, &core, &effects)
     case .upload:
       if case .tool(.success(.saved(let snapshot))) = wait { try add(snapshot, to: 0) }
       plan.history.findings.writer = origin.writer
+      var cost = BackupCost()
+      cost.duration = core.now.wall - began
+      plan.history.affordableInterval = cost.interval
+      // The schedule now tries the prune again, and records what that finds.
+      if isManual { plan.history.pruneFailure = "" }
     case .survey:
       let catalog = BackupCatalog(core.replica.state)
       guard case .tool(.success(.surveyed(let survey))) = wait, catalog.repository?.id == plan.repository.id else {
@@ -397,8 +479,24 @@ struct VolumeOperation {
       guard let imageFailure else { return }
       activity.isFailurePublic = false
       throw RequestError.refused("the state is saved, but not all images: " + imageFailure)
-    case .restore, .confirm, .retire, .copy, .withhold, .stop, .images, .pull, .checkWriter: break
+    case .restore, .confirm, .copy, .withhold, .stop, .images, .pull, .checkWriter, .probeFromLeader, .probeFromTarget,
+      .awaitTurn, .noteLosses:
+      break
     }
+  }
+
+  private mutating func noteCost(pause: Interval, _ core: ServerCore) {
+    let state = core.replica.state
+    let sets = VolumeSets(in: state)
+    func count(_ volumes: [HostVolume]) -> Int { max(1, Set(volumes.map { sets.name(of: $0.config.id) }).count) }
+    var cost = BackupCost()
+    (cost.pause, cost.duration) = (pause, core.now.wall - began)
+    cost.copiedBytes = plan.parts.filter { $0.target.config.bytes == 0 }
+      .reduce(0) { $0 + min(max(0, $1.history.snapshots.first?.bytes ?? 0), 1 << 50) }
+    cost.setsOfApplication = count(state.writers(of: plan.parts.map(\.target)).flatMap(state.hostVolumes(writtenBy:)))
+    cost.setsOfCluster = count(state.hostVolumes)
+    for index in plan.parts.indices { plan[index].history.affordableInterval = cost.interval }
+    if pause > .zero { remarks.append("Tasks were paused for \(pause.nanoseconds / 1_000_000) ms.") }
   }
 
   private mutating func add(_ made: VolumeSnapshot, to index: Int) throws {
@@ -408,6 +506,8 @@ struct VolumeOperation {
     }
     var snapshot = made
     snapshot.time = began
+    snapshot.isManual = isManual
+    snapshot.version = versions.indices.contains(index) ? versions[index] : nil
     snapshot.repository = plan.history.kind == .state ? plan.repository.stateID : plan.repository.id
     let repository = plan.repository
     plan[index].history.add(snapshot, in: repository)
@@ -417,6 +517,15 @@ struct VolumeOperation {
 
   private static func name(of node: NodeID?, _ core: ServerCore) -> String {
     node.flatMap(core.replica.state.node)?.name ?? "its node"
+  }
+}
+
+extension StateStore {
+  /// See `VolumeSnapshot.version`. A version whose release has failed has left the former one running.
+  fileprivate func releasedVersion(writingTo volume: HostVolume) -> UInt64? {
+    let jobs = writers(of: [volume])
+    guard jobs.count == 1 else { return nil }
+    return (versions(of: jobs[0].key).first { $0.isStable && !$0.isStopped } ?? jobs[0]).version
   }
 }
 

@@ -16,6 +16,12 @@ struct VolumePlan {
     /// Fails unless the target node has the volume's directory.
     case confirm
     case copy(VolumeOrder.Pass)
+    /// Fails if the source node is down, and answers the leader or the target node all the same.
+    case probeFromLeader, probeFromTarget
+    /// Waits until no release or step of the volumes' jobs is under way.
+    case awaitTurn
+    /// Stores what the switch is going to give up: a silent node's copy, and the work of steps.
+    case noteLosses
     /// Hides the volume from the planner, and waits for the plans in progress.
     case withhold
     /// Stops the allocations that use the volume, and waits for their end.
@@ -72,6 +78,7 @@ struct VolumePlan {
     }
     guard let withhold = steps.firstIndex(of: .withhold) else { return }
     try requireStoppableUsers(state)
+    steps.insert(.awaitTurn, at: withhold)
     guard !imageFetches(state, hasACLs: false).isEmpty else { return }
     // The first spares a copy in vain. The second makes up for a release or a clean-up during a long copy.
     steps.insert(.pull, at: withhold)
@@ -82,7 +89,7 @@ struct VolumePlan {
     var own = change
     own.volumeID = id
     if change.action == .restore, let other = try catalog.history(of: id) {
-      guard let found = other.snapshots.first(where: { $0.time == snapshot.time }) else {
+      guard let found = catalog.restorableSnapshots(of: other).first(where: { $0.time == snapshot.time }) else {
         throw RequestError.invalid(
           "\(other.volume.config.name) has no snapshot of the same instant; choose another, or restore each with -only")
       }
@@ -120,14 +127,15 @@ struct VolumePlan {
     case (.include, _), (.exclude, _):
       history.isExcluded = change.action == .exclude
       steps = [.record]
-    case (.listFiles, _), (.readFile, _): try chooseSnapshot(change)
-    case (.restore, _): try planRestore(change, state, newID: newID, at: now)
+    case (.listFiles, _), (.readFile, _): try chooseSnapshot(change, catalog)
+    case (.restore, _): try planRestore(change, catalog, newID: newID, at: now)
     case (_, .deleted): throw RequestError.invalid("the volume has been deleted; 'nomad volume restore' brings it back")
     case (.backup, _):
       _ = try Self.workingNode(history.volume.config.nodeID, state)
       snapshot.isVerified = !history.snapshots.contains { $0.isVerified && now - $0.time < Self.verificationInterval }
       steps = [.checkWriter, .backup, .record]
     case (.move, _): try planMove(change, state)
+    case (.find, _): if let home = state.newHome(of: target) { try planFind(on: home, state) }
     case (.retire, _):
       source = try Self.workingNode(change.nodeID, state).id
       // A state that was restored from before a move names a node which no longer has the volume.
@@ -173,16 +181,32 @@ struct VolumePlan {
     try Self.requireOwnDirectory(target)
     // This makes the command repeatable for a caller who has missed its outcome.
     if (try? NodeID(change.nodeID)) == source { return }
+    if let holder = state.strayHolders(of: target).first(where: { $0.id == (try? NodeID(change.nodeID)) }) {
+      guard change.isForced else {
+        throw RequestError.invalid(
+          "the volume's own host does not offer it, and \(holder.name) has a copy that may be outdated; -force uses that"
+        )
+      }
+      return try planFind(on: holder, state)
+    }
     _ = try Self.workingNode(history.volume.config.nodeID, state)
     _ = try setTarget(change.nodeID, state)
+    history.forgetAbandonedCopy(on: history.volume.config.nodeID)
     // The first write makes later leaders look for a copy that an interruption leaves behind.
     steps = [
       .record, .measure, .copy(.live), .withhold, .stop, .copy(.changed), .copy(.rest), .adopt, .commit, .retire,
     ]
   }
 
-  private mutating func chooseSnapshot(_ change: VolumeChange) throws {
-    let matches = history.snapshots.filter { $0.id.hasPrefix(change.snapshot) }
+  private mutating func planFind(on node: Node, _ state: StateStore) throws {
+    if history.firstNodeID.isEmpty { history.firstNodeID = history.volume.config.nodeID }
+    target.config.nodeID = "\(node.id)"
+    target.config.path = node.offeredVolumes[target.config.name]?.path ?? target.config.path
+    steps = [.confirm, .noteLosses, .commit]
+  }
+
+  private mutating func chooseSnapshot(_ change: VolumeChange, _ catalog: BackupCatalog) throws {
+    let matches = catalog.restorableSnapshots(of: history).filter { $0.id.hasPrefix(change.snapshot) }
     guard let found = matches.first, change.snapshot.isEmpty || matches.count == 1 else {
       throw RequestError.invalid(
         "the volume has \(matches.isEmpty ? "no" : "more than one") such snapshot; 'nomad volume backup status "
@@ -191,13 +215,16 @@ struct VolumePlan {
     snapshot = found
   }
 
-  private mutating func planRestore(_ change: VolumeChange, _ state: StateStore, newID: String, at now: WallTime) throws
-  {
-    try chooseSnapshot(change)
+  private mutating func planRestore(
+    _ change: VolumeChange, _ catalog: BackupCatalog, newID: String, at now: WallTime
+  ) throws {
+    let state = catalog.state
+    try chooseSnapshot(change, catalog)
     if change.name.isEmpty, history.kind != .deleted {
       try Self.requireOwnDirectory(target)
-      steps = [.restore, .withhold, .stop, .adopt, .commit]
+      steps = [.restore, .withhold, .stop, .noteLosses, .adopt, .commit]
     } else {
+      if change.name.isEmpty { try requireNoSuccessor(state) }
       if !change.name.isEmpty {
         target.config.id = newID
         target.config.name = change.name
@@ -208,11 +235,55 @@ struct VolumePlan {
       target.config.plugin = "mkdir"
       target.config.parameters = [:]
       source = nil
-      steps = [.restore, .adopt, .commit]
+      steps = [.restore] + (change.name.isEmpty ? [.noteLosses] : []) + [.adopt, .commit]
     }
     let node = try setTarget(change.nodeID.isEmpty ? target.config.nodeID : change.nodeID, state)
-    if let source, source != node.id { steps.insert(.record, at: 0) }
-    if let source, source != node.id, state.node(source)?.status == Node.ready { steps.append(.retire) }
+    guard let source, source != node.id else { return }
+    if !change.isForced, let losses = steps.firstIndex(of: .noteLosses) {
+      // The first spares a download in vain. The node may also fall silent, or return, during that.
+      steps.insert(contentsOf: [.probeFromLeader, .probeFromTarget], at: losses)
+      steps.insert(.probeFromLeader, at: 0)
+    }
+    steps.insert(.record, at: 0)
+    if state.node(source)?.status == Node.ready { steps.append(.retire) }
+  }
+
+  /// Jobs would go on using the successor, and never see the restored data.
+  private func requireNoSuccessor(_ state: StateStore) throws(RequestError) {
+    let own = history.volume.config
+    guard
+      let successor = state.hostVolumes.first(where: {
+        ($0.config.name, $0.config.namespace) == (own.name, own.namespace) && $0.createTime > snapshot.time
+      })
+    else { return }
+    throw .invalid(
+      "\(own.name) has been made anew; 'nomad volume restore -snapshot \(snapshot.id.prefix(8)) "
+        + "\(successor.config.id.prefix(8))' gives it this data")
+  }
+
+  /// Notes in each `history` what replacing the volume gives up. Call it when the tasks of a ready source have ended.
+  mutating func noteLosses(isRestore: Bool, _ state: StateStore, at now: WallTime) {
+    for index in parts.indices {
+      if let source, source != target.node {
+        self[index].history.forgetAbandonedCopy(on: "\(source)")
+        var copy = AbandonedCopy()
+        (copy.nodeID, copy.since) = ("\(source)", now)
+        let copies = self[index].history.abandonedCopies
+        // A node that has just returned is ready before it has stopped the tasks that were given up.
+        let mayRun =
+          state.status(ofNode: source) != Node.ready
+          || state.allocations(on: source).contains { $0.clientStatus == .lost }
+        if mayRun { self[index].history.abandonedCopies = copies.suffix(7) + [copy] }
+      }
+      guard isRestore, case let time = self[index].snapshot.time else { continue }
+      let steps = state.writers(of: [self[index].target]).flatMap { state.allocations(of: $0.key) }.filter(\.isStep)
+      // The first time is by the leader's clock. The second catches a step that a backup has given up waiting for.
+      let hasRunSince = steps.contains { step in
+        step.createTime > time || !step.clientStatus.hasEnded
+          || step.taskStates().values.contains { !$0.finishedAt.isZero && $0.finishedAt.wall > time + .minutes(1) }
+      }
+      if hasRunSince { self[index].history.stepsUndoneAt = now }
+    }
   }
 
   private static func requireOwnDirectory(_ volume: HostVolume) throws(RequestError) {
@@ -315,5 +386,16 @@ struct VolumePlan {
       default: throw .invalid("its job could not start on \(node.name) (\(reason)); \(remedy)")
       }
     }
+  }
+}
+
+extension VolumeHistory {
+  /// The copy on that node that was given up, and has not been set aside since.
+  func abandonedCopy(on node: String) -> AbandonedCopy? {
+    abandonedCopies.first { $0.nodeID == node && $0.path.isEmpty }
+  }
+
+  mutating func forgetAbandonedCopy(on node: String) {
+    abandonedCopies.removeAll { $0.nodeID == node && $0.path.isEmpty }
   }
 }

@@ -19,10 +19,18 @@ struct VolumeQueue {
     let node: NodeID?
     var stage = Stage.waiting
     var isCancelled = false
-    /// A user has asked for this backup of a volume, so it succeeds only with an upload of the state.
-    var needsUpload = false
+    /// A user has asked for it.
+    var isManual = false
+    /// Set while it waits for other work on its application, and not for this queue.
+    var turn: (since: Instant, askAt: Instant)?
 
     var change: VolumeChange { activity.change }
+    /// A user's backup of a volume succeeds only with an upload of the state.
+    var needsUpload: Bool { isManual && change.action == .backup && change.volumeID != VolumeHistory.stateID }
+
+    /// A backup that waits for its turn can be overtaken, so that it holds up no restore and no other application.
+    fileprivate var keepsPlace: Bool { turn == nil || change.action != .backup }
+    fileprivate var hasBegun: Bool { if case .waiting = stage { false } else { true } }
 
     /// Whoever sees the end of a change must find its writes in the state.
     fileprivate var shown: VolumeActivity {
@@ -61,6 +69,10 @@ struct VolumeQueue {
   private var pending = PendingBackups()
   private var ended: [VolumeActivity] = []
 
+  /// How often a change asks again whether its turn has come.
+  static let turnInterval = Interval.seconds(1)
+  /// How long a backup waits for its turn. A step may hang, and a snapshot of its middle is better than none.
+  static let backupPatience = Interval.minutes(10)
   private static let entriesMax = 64
   /// The schedule adds nothing to a queue of this length.
   private static let scheduledMax = 4
@@ -69,7 +81,10 @@ struct VolumeQueue {
   var isFull: Bool { entries.count + pending.count >= Self.entriesMax }
   var hasBackup: Bool { entries.contains { $0.change.action == .backup } }
 
-  func isBlocked(at index: Int) -> Bool { entries[..<index].contains(where: entries[index].excludes) }
+  func isBlocked(at index: Int) -> Bool {
+    let ahead = entries[..<index].filter(\.keepsPlace) + entries[(index + 1)...].filter(\.hasBegun)
+    return ahead.contains(where: entries[index].excludes)
+  }
 
   func hasRoom(for duty: BackupSchedule.Duty) -> Bool {
     // Such a change would make all later ones wait for the earlier ones.
@@ -84,22 +99,26 @@ struct VolumeQueue {
   /// Returns the ID of the change's activity.
   @discardableResult
   mutating func add(
-    _ change: VolumeChange, on node: NodeID? = nil, needsUpload: Bool = false, using random: inout RandomSource
+    _ change: VolumeChange, on node: NodeID? = nil, isManual: Bool = false, using random: inout RandomSource
   ) -> String {
     let earlier = entries.indices.filter { entries[$0].change.overlaps(change) }
     // The latest destination counts, so a move to the volume's own node cancels one that is under way.
     for index in earlier where change.action == .move && entries[index].change.action == .move {
       if entries[index].change.nodeID != change.nodeID { entries[index].isCancelled = true }
     }
+    // Whoever forces a change does not want to stand behind one that waits for its turn.
+    for index in earlier where change.isForced && entries[index].turn != nil && entries[index].keepsPlace {
+      entries[index].isCancelled = true
+    }
     if let last = earlier.last, entries[last].serves(change) {
-      if needsUpload { entries[last].needsUpload = true }
+      if isManual { entries[last].isManual = true }
       return entries[last].activity.id
     }
     var activity = VolumeActivity()
     activity.id = random.uuid()
     activity.change = change
     activity.text = "Waiting for earlier work"
-    entries.append(Entry(activity: activity, node: node, needsUpload: needsUpload))
+    entries.append(Entry(activity: activity, node: node, isManual: isManual))
     return activity.id
   }
 
@@ -109,7 +128,7 @@ struct VolumeQueue {
     entries.removeAll { $0.isOver(applied: applied) }
     for entry in over {
       if entry.needsUpload, entry.activity.failure.isEmpty {
-        let upload = add(BackupSchedule.upload, using: &random)
+        let upload = add(BackupSchedule.upload, isManual: true, using: &random)
         pending.add(entry.activity, awaiting: upload)
       } else {
         let finished = pending.finish(after: entry.activity) + [entry.activity]

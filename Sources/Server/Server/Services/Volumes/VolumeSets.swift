@@ -8,16 +8,17 @@ import Workload
 struct VolumeSets {
   /// By a volume's ID, the sorted IDs of its set.
   private var sets: [String: [String]] = [:]
+  /// By a volume's ID, the IDs of the jobs that write to it.
+  private(set) var jobs: [String: [String]] = [:]
 
   /// O(jobs + volumes)
   init(in state: StateStore) {
     let volumes = state.hostVolumes.map(\.config)
-    guard volumes.count > 1 else { return }
-    // The index of `per_alloc` is no part of a request's source.
-    let bySource = Dictionary(grouping: volumes) { ScopedName(String($0.name.prefix { $0 != "[" }), in: $0.namespace) }
+    guard !volumes.isEmpty else { return }
+    let bySource = Dictionary(grouping: volumes, by: \.source)
     state.forEachJob { job in
-      let requests = job.groups.flatMap { $0.volumes.values }.filter { $0.type != "csi" && !$0.isReadOnly }
-      let written = requests.flatMap { bySource[ScopedName($0.source, in: job.key.namespace)] ?? [] }
+      let written = job.writtenSources.flatMap { bySource[$0] ?? [] }
+      for volume in written { jobs[volume.id, default: []].append(job.key.id) }
       for neighbours in Dictionary(grouping: written, by: \.nodeID).values {
         let ids = Set(neighbours.flatMap { sets[$0.id] ?? [$0.id] }).sorted()
         if ids.count <= VolumeChange.volumesMax { for id in ids { sets[id] = ids } }
@@ -30,6 +31,35 @@ struct VolumeSets {
 
   /// The same for all volumes of a set.
   func name(of id: String) -> String { sets[id]?.first ?? id }
+}
+
+extension HostVolumeConfig {
+  /// The name by which jobs ask for it, which lacks the index of `per_alloc`.
+  fileprivate var source: ScopedName { ScopedName(String(name.prefix { $0 != "[" }), in: namespace) }
+}
+
+extension Job {
+  fileprivate var writtenSources: Set<ScopedName> {
+    let requests = self.groups.flatMap { $0.volumes.values }.filter { $0.type != "csi" && !$0.isReadOnly }
+    return Set(requests.map { ScopedName($0.source, in: key.namespace) })
+  }
+}
+
+extension StateStore {
+  /// The jobs that ask to write to one of these volumes, stopped ones included. O(jobs)
+  func writers(of volumes: [HostVolume]) -> [Job] {
+    let sources = Set(volumes.map(\.config.source))
+    var jobs: [Job] = []
+    guard !sources.isEmpty else { return [] }
+    forEachJob { if !$0.writtenSources.isDisjoint(with: sources) { jobs.append($0) } }
+    return jobs
+  }
+
+  /// O(volumes), unless the job asks for none.
+  func hostVolumes(writtenBy job: Job) -> [HostVolume] {
+    let sources = job.writtenSources
+    return sources.isEmpty ? [] : hostVolumes.filter { sources.contains($0.config.source) }
+  }
 }
 
 extension VolumeChange {

@@ -1,0 +1,118 @@
+import Base
+import Flags
+import HTTP
+import Workload
+
+/// `nomad volume restore`.
+struct VolumeRestore {
+  private let changes: VolumeChanges
+  private let plan: RestorePlan
+  /// For the volumes' namespace.
+  private let client: APIClient
+  private var call: Invocation { changes.call }
+
+  static func run(_ changes: VolumeChanges) throws -> Int32 {
+    let call = changes.call
+    if call.flags.bool(.steps), call.flags.bool(.rollback) { return call.failWithUsage("Give -steps or -rollback") }
+    // After a recovery, the snapshots are known only once the leader has read the repository.
+    _ = try changes.surveyedList()
+    let named = try call.arguments.map(changes.find)
+    guard let node = NodeLookup.fullID(call.flags.string(.node), changes.client, call) else { return 1 }
+    var change: RequestBody<VolumeChangeField> = [
+      .action: "restore", .nodeID: .string(node), .snapshot: .string(call.flags.string(.snapshot)),
+      .name: .string(call.flags.string(.name)), .isForced: .bool(call.flags.bool(.force)),
+      .companions: .array(named.dropFirst().map { .string($0.volume.id) }),
+    ]
+    guard call.flags.string(.name).isEmpty, ["dynamic", "deleted"].contains(named[0].kind) else {
+      try changes.perform(change, on: named[0])
+      return 0
+    }
+    let namespace = named[0].volume.namespace
+    let plan = try RestorePlan(
+      named, snapshot: call.flags.string(.snapshot), takesCompanions: !call.flags.bool(.only),
+      changes.list(in: namespace), at: call.system.now())
+    // The schedule may add a newer snapshot while the question is open.
+    change[.snapshot] = .string(plan.snapshot.id)
+    change[.companions] = .array(plan.volumes.dropFirst().map { .string($0.volume.id) })
+    return try VolumeRestore(changes: changes, plan: plan, client: changes.client(in: namespace)).perform(change)
+  }
+
+  private func perform(_ change: RequestBody<VolumeChangeField>) throws -> Int32 {
+    let first = plan.volumes[0]
+    // A token may be allowed to restore, and not to read nodes and jobs. The servers' checks hold all the same.
+    let host = try? client.get("/v1/node/" + first.volume.nodeID.percentEncoded(), as: NodeView.self)
+    let isSilent = host.map { $0.status != "ready" } ?? false
+    if first.kind == "dynamic" {
+      let warnings = plan.warnings(
+        silentHost: isSilent ? host?.name : nil, versions: plan.jobs.compactMap { try? versions(of: $0) },
+        at: call.system.now())
+      guard ImpactWarnings(client, call).confirm({ _ in warnings }) else { return 1 }
+    }
+    var users = try changes.users(of: plan.volumes)
+    try changes.perform(change, on: first)
+
+    var code: Int32 = 0
+    for id in plan.jobs {
+      guard let versions = try? versions(of: id), let job = versions.first, !job.stop else { continue }
+      let key = JobKey(namespace: first.volume.namespace, id: id)
+      let steps = try undoneSteps(of: job)
+      if !steps.isEmpty {
+        users.running.remove(key)
+        users.passing.remove(key)
+        code = max(code, try catchUp(job, steps: steps, release: plan.release(among: versions)))
+      } else if isSilent, job.type == "service", job.taskGroups.contains(where: usesVolumes) {
+        users.running.insert(key)
+        users.passing.insert(key)
+      }
+    }
+    try changes.awaitReturn(of: users, to: plan.volumes)
+    return code
+  }
+
+  private func versions(of job: String) throws(ClientError) -> [JobView] {
+    try client.get("/v1/job/\(job.percentEncoded())/versions", as: JobVersionsView.self).versions
+  }
+
+  private func usesVolumes(_ group: TaskGroupView) -> Bool {
+    group.count != 0
+      && group.volumes.contains { request in plan.volumes.contains { $0.volume.name == request.value.source } }
+  }
+
+  private func undoneSteps(of job: JobView) throws -> [String] {
+    let list = try changes.list(in: job.namespace)
+    let times = list.volumes.filter { list.jobs(of: $0.volume.id).contains(job.id) }.compactMap(\.stepsUndoneAtNanos)
+    guard let time = times.max(), let object = job.json.object else { return [] }
+    return JobDefinition(object).steps(undoneAt: WallTime(unixNanoseconds: time))
+  }
+
+  /// Brings the data forward to the release, or the release back to the data. Neither is done unasked, because the
+  /// migration may be the reason for the restore. Returns 2 if the choice is left for later.
+  private func catchUp(_ job: JobView, steps: [String], release: JobView?) throws -> Int32 {
+    let names = steps.joined(separator: " and ")
+    let release = release.flatMap { $0.version == job.version ? nil : $0 }
+    call.console.print("==> The data is in place, and is from before the last run of \(names).".withoutControls())
+    var (forward, back) = (call.flags.bool(.steps), call.flags.bool(.rollback))
+    if !forward, !back, !call.flags.bool(.yes), call.console.isInputTerminal {
+      let other = release.map { ", rollback to go back to version \($0.version)," } ?? ""
+      let answer = call.ask("Type steps to run that again\(other) or press Enter to decide later:")
+      (forward, back) = (answer == "steps", answer == "rollback")
+    }
+    let reply: WriteReplyView
+    if forward {
+      reply = try RollingRestart(job: job.id, groups: steps, client: client).begin()
+    } else if back, let release {
+      let body: RequestBody<RevertField> = [.jobID: .string(job.id), .jobVersion: .integer(release.version)]
+      reply = try client.json(client.put("/v1/job/\(job.id.percentEncoded())/revert", [], body)).as(WriteReplyView.self)
+    } else {
+      let scope = job.namespace == "default" ? "" : "-namespace \(job.namespace.shellQuoted) "
+      let groups = steps.map { "-group \($0.shellQuoted) " }.joined()
+      let rollback = release.map { " Or go back with 'nomad job revert \(scope)\(job.id.shellQuoted) \($0.version)'." }
+      call.console.error(
+        ("\(job.id) may fail until that has run again. The next 'nomad deploy' does so, as does "
+          + "'nomad job restart -rolling \(scope)\(groups)\(job.id.shellQuoted)'."
+          + (rollback ?? (back ? " The snapshot's release is no longer kept." : ""))).withoutControls())
+      return 2
+    }
+    return ReleaseMonitor.followToIngress(job: job.id, evaluation: reply.evalID, client, call)
+  }
+}
