@@ -79,13 +79,7 @@ package struct IngressInstaller {
     }
     if let dropped = Set(grants ?? []).subtracting(options.settings.domains.flatMap(\.grants)).min() {
       throw IngressProblem(
-        "-domain \(dropped) is allowed now, and would lose its routes.", remedy: "Repeat it, or add -force to drop it.")
-    }
-    let omitted = stored["options", default: ""].split(separator: " ").filter { !options.givenNames.contains("\($0)") }
-    guard omitted.isEmpty else {
-      throw IngressProblem(
-        "The ingress was set up with \(omitted.joined(separator: ", ")), which would be dropped.",
-        remedy: "Repeat all options, or add -force.")
+        "-domain \(dropped) is allowed now, and would lose its routes.", remedy: "Add -force to drop it.")
     }
     // Missing or damaged settings give no namespace a name, and this run repairs them.
     guard let former = try? IngressSettings(items: stored) else { return }

@@ -10,7 +10,7 @@ package struct IngressOptions {
   package var challengeArguments: [String] = []
   /// The certificates of `-acme-ca` in PEM.
   package var authorities: String?
-  /// The names of the given options that have a default. A later `init` must not reset them by leaving them out.
+  /// The names of the given options that have a default. A later `init` keeps their values.
   package var givenNames: [String] = []
 
   package init(_ settings: IngressSettings) { self.settings = settings }

@@ -133,7 +133,7 @@ package struct IngressSettings: Equatable, Sendable {
     guard domain(of: host, in: namespace) == nil else { return nil }
     return IngressProblem(
       "The namespace \(namespace) may not use the name \(host).",
-      forOperator: "Change the rule, or repeat 'nomad ingress init' with -domain \(host)=\(namespace) added.")
+      forOperator: "Change the rule, or run 'nomad ingress init -domain \(host)=\(namespace)'.")
   }
 
   /// The text by which Traefik's API finds the routers of a namespace. No other namespace can guess it.

@@ -123,8 +123,7 @@ class Site:
         eventually(lambda: host.run(f"curl --interface lo {registry.ADDRESS}/v2/"))
         host.run(text("registry", LOGIN))
         host.await_cluster([host], [host])
-        self.options = self.pebble.options
-        self.init("init")
+        self.init("init", {"ingress init": f"ingress init {self.pebble.options}"})
 
     def write(self, files):
         for name, content in files.items():
@@ -132,11 +131,9 @@ class Site:
             (self.host.root / name).write_text(content)
 
     def init(self, name, values=None):
-        """Runs a block with `nomad ingress init`, to which it adds the former options, as the page says."""
-        lines = text(name, values)
-        output = self.host.run(lines.replace("ingress init", f"ingress init {self.options}"))
+        """Runs a block with `nomad ingress init`."""
+        output = self.host.run(text(name, values))
         print(output)
-        self.options += re.search(r"ingress init .*? -domain example\.com(.*)", lines)[1]
         return output
 
     def play(self, name, folder=".", values=None):

@@ -11,8 +11,9 @@ enum IngressCommands {
         words: ["ingress", "init"], synopsis: "Set up HTTPS on every client", usage: "[options]",
         help: """
           Runs Traefik on every client, and one issuer that orders certificates with lego.
-          This accepts the CA's terms of service, and needs a management token. Repeat the
-          command, with all its options, to change a setting or after an interruption.
+          This accepts the CA's terms of service, and needs a management token. To change
+          one thing later, give only its option; the others stay as they are. An empty
+          value, as in -trusted-proxy= or -domain example.org=, takes a setting away.
           Exits with 2 if one of the two jobs does not come to work.
           Not in HashiCorp's nomad command.
           """,
@@ -58,9 +59,9 @@ enum IngressCommands {
   private static func initialize(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     return call.attempt("Error setting up the ingress") {
-      var options = try IngressOptions(call.flags, call.system)
       guard let client = call.client().map(IngressClient.init) else { return 1 }
       do {
+        var options = try IngressOptions(call.flags, keeping: FormerOptions(client), call.system)
         options.settings.privateRange = try client.privateRange()
         if let job = IngressJob(rawValue: call.flags.string(.print)) {
           call.console.print(job.file(options), terminator: "")

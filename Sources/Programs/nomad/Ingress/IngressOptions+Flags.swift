@@ -6,11 +6,11 @@ import Ingress
 /// Reads the flags of `nomad ingress init`. The checks leave no character that a job file or a shell would interpret.
 extension IngressOptions {
   static let declarations: [Option] = [
-    Option(.email, .string, "<address>", "Contact address of the ACME account. Required."),
+    Option(.email, .string, "<address>", "Contact address of the ACME account. Required at first."),
     Option(
       .domain, .strings, "<domain>[=<namespace>,...]",
       "Allow this domain and the names below it, for the namespace default unless others are named. *.<domain> gets "
-        + "one wildcard certificate. Required and repeatable."),
+        + "one wildcard certificate. Required at first, and repeatable."),
     Option(.acmeServer, .string, "<url>", default: "https://acme-v02.api.letsencrypt.org/directory", "ACME directory."),
     Option(.acmeCA, .string, "<path>", "CA certificate to verify a private ACME server with."),
     Option(.dns, .string, "<provider>", "Use DNS challenges through this provider of lego, instead of HTTP."),
@@ -29,7 +29,45 @@ extension IngressOptions {
     Option(.legoImage, .string, "<image>", default: IngressJob.certificates.defaultImage, "Image of lego 4."),
   ]
 
-  init(_ flags: CommandFlags, _ system: LocalSystem) throws(IngressProblem) {
+  /// The given options replace the former ones of their names, and the others stay.
+  init(_ given: CommandFlags, keeping former: FormerOptions, _ system: LocalSystem) throws {
+    if given.isGiven(.namespace) {
+      throw IngressProblem(
+        "-namespace does not apply, because the ingress has its own.",
+        remedy: "Allow a namespace with -domain DOMAIN=NAMESPACE.")
+    }
+    let keptAuthorities = given.isGiven(.acmeCA) ? nil : former.authorities
+    var words: [String] = []
+    var lost: [String] = []
+    for option in Self.declarations + Self.imageDeclarations {
+      let (name, kept) = (option.name, former.values[option.name])
+      var values = given.parsed.ifGiven(name, given.parsed.strings) ?? kept ?? []
+      if values.isEmpty, kept != nil, name != FlagName.acmeCA.rawValue || keptAuthorities == nil {
+        lost.append("-" + name)
+      }
+      if name == FlagName.domain.rawValue { values = Self.domains(given.strings(.domain), keeping: kept ?? []) }
+      if name == FlagName.dnsSkipCheck.rawValue, given.isGiven(.dnsSkipCheck), !given.bool(.dnsSkipCheck) { continue }
+      words += values.filter { !$0.isEmpty }.map { "-\(name)=\($0)" }
+    }
+    guard lost.isEmpty || given.bool(.force) else {
+      throw IngressProblem(
+        "The ingress was set up with \(lost.joined(separator: ", ")), but the job that had the values is gone.",
+        remedy: "Give them again, or add -force to use the defaults.")
+    }
+    try self.init(CommandFlags(parsed: Flags(words, of: given.parsed.command)), system)
+    guard let keptAuthorities else { return }
+    authorities = keptAuthorities
+    givenNames = (givenNames + ["-\(FlagName.acmeCA)"]).sorted()
+  }
+
+  /// Each domain counts as an option of its own. `DOMAIN=` gives it to no namespace.
+  private static func domains(_ given: [String], keeping former: [String]) -> [String] {
+    func pattern(_ grant: String) -> String { grant.prefix { $0 != "=" }.lowercased() }
+    let named = Set(given.map(pattern))
+    return former.filter { !named.contains(pattern($0)) } + given.filter { !$0.hasSuffix("=") }
+  }
+
+  private init(_ flags: CommandFlags, _ system: LocalSystem) throws(IngressProblem) {
     try Self.checkSyntax(flags)
     var settings = IngressSettings(
       domains: try flags.strings(.domain).map(AllowedDomain.init), acmeServer: flags.string(.acmeServer),
@@ -51,7 +89,7 @@ extension IngressOptions {
       .acmeServer, .acmeCA, .dns, .dnsResolver, .dnsSkipCheck, .httpPort, .httpsPort, .traefikImage, .legoImage,
       .trustedProxy, .uploadTimeout,
     ]
-    givenNames = optional.filter(flags.isGiven).map { "-\($0)" }
+    givenNames = optional.filter(flags.isGiven).map { "-\($0)" }.sorted()
   }
 
   private static func checkSyntax(_ flags: CommandFlags) throws(IngressProblem) {
@@ -104,11 +142,6 @@ extension IngressOptions {
     }
     if settings.httpPort == settings.httpsPort {
       throw IngressProblem("-http-port and -https-port are equal.", remedy: "Choose two different ports.")
-    }
-    if flags.isGiven(.namespace) {
-      throw IngressProblem(
-        "-namespace does not apply, because the ingress has its own.",
-        remedy: "Allow a namespace with -domain DOMAIN=NAMESPACE.")
     }
     if settings.namespaces.contains(IngressClient.namespace) {
       throw IngressProblem(

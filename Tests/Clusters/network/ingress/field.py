@@ -129,5 +129,5 @@ def update(site):
     expect(sorted(running.split()), ["lego:next", "traefik:next", "traefik:next"])
     expect(site.get(site.birch, FILES, "/", False, VISITOR)[0], 200)
     expect_in(site.ash.run("nomad ingress update"), "keeps traefik:next")
-    expect_in(site.ash.run(site.init, 1), "-traefik-image, -lego-image, which would be dropped")
+    expect_in(site.ash.run("nomad ingress init -print ingress"), '"traefik:next"')
     return 0

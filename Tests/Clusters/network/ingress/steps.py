@@ -61,10 +61,9 @@ def troubled_setup(site):
     kill("httpd -p 443")
     expect_in(site.ash.run(site.init), "ash, birch")
     before = {each["ID"] for each in site.ask("allocations?namespace=ingress")}
-    expect_in(site.ash.run(f"{site.init} -domain example.org=default,tenant -https-port 443"), "share example.org")
-    expect_in(site.ash.run(f"{site.init} -domain example.org=default,tenant", 1), "-https-port, which would be dropped")
-    expect_in(site.ash.run(site.init, 1), "example.org=default is allowed now")
-    site.ash.run(f"{site.init} -force")
+    expect_in(site.ash.run("nomad ingress init -domain example.org=default,tenant"), "share example.org")
+    expect_in(site.ash.run("nomad ingress init -domain example.org=", 1), "example.org=default is allowed now")
+    site.ash.run("nomad ingress init -domain example.org= -force")
     expect({each["ID"] for each in site.ask("allocations?namespace=ingress")}, before)
     return 0
 
