@@ -27,7 +27,7 @@ markdown_extensions:
 nav:
   - Start:
       - Overview: README.md
-      - docs/guide/concepts.md
+      - Concepts and glossary: docs/guide/concepts.md
       - docs/guide/requirements.md
       - docs/guide/install.md
       - Tutorial: docs/guide/tutorial.md
@@ -59,7 +59,6 @@ nav:
       - docs/guide/ingress.md
       - docs/guide/page.md
       - docs/guide/consul.md
-      - docs/guide/connect-consul.md
       - docs/guide/vault.md
   - Operate:
       - docs/guide/troubleshooting.md
@@ -99,9 +98,12 @@ nav:
           - docs/reference/networking.md
           - docs/reference/ingress.md
           - docs/reference/volumes.md
+          - docs/reference/tenants.md
           - docs/reference/consul.md
+          - docs/reference/connect.md
           - docs/reference/vault.md
       - docs/reference/compose.md
+      - docs/reference/deploy.md
       - docs/reference/settings.md
       - docs/reference/command.md
       - docs/reference/api.md

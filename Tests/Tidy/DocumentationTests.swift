@@ -63,6 +63,25 @@ import Testing
     }
   }
 
+  /// The words of the prose that the glossary replaces by "host" and "instance". Code, the targets of links, the
+  /// glossary's own table and the names of Nomad's things, such as a node pool, may have them.
+  private static func nomadsWords(in lines: [String]) -> [String] {
+    let prose = lines.filter { !$0.hasPrefix("| **") }.joined(separator: "\n")
+      .replacing(/(?s)```.*?```|\n(\n {4}[^\n]*)+/, with: " ")
+      .replacing(/`[^`]*`|\]\([^)]*\)|<a id[^>]*>|[Nn]ode\s+pool|Node\.js|Nomad('s)?\s+client/, with: " ")
+    let words = prose.lowercased().split { !$0.isLetter }.map(String.init)
+    return words.filter(Set(["node", "client", "allocation", "alloc"].flatMap { [$0, $0 + "s"] }).contains)
+  }
+
+  @Test func `the guide has one word for a host, and one for an instance`() {
+    let sample = ["Nodes, `node`, a [node pool](node.md)", "", "    nomad node", "", "A client's allocation."]
+    #expect(Self.nomadsWords(in: sample) == ["nodes", "client", "allocation"])
+    let unchecked = ["backups", "install", "rebuild", "tutorial", "volumes"].map { "docs/guide/\($0).md" }
+    for page in SourceTree.files(in: "docs/guide", extensions: ["md"]) where !unchecked.contains(page.path) {
+      #expect(Self.nomadsWords(in: page.lines) == [], "\(page.path) should use the words of concepts.md")
+    }
+  }
+
   @Test func `every link between pages leads to a file`() throws {
     for page in try Self.pages() {
       let folder = SourceTree.root.appending(path: page.path).deletingLastPathComponent()

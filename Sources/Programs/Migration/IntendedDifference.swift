@@ -53,7 +53,7 @@ struct IntendedDifference: Sendable {
       sign: .task { $0.resources.devices.contains { $0.name.split(separator: "/").prefix(2).contains("usb") } }),
     Self(
       "Consul Connect's proxies", nomad: "supported",
-      nomadd: "[set up in the same way](../guide/connect-consul.md), but no Envoy has been run, so try one job first",
+      nomadd: "[set up in the same way](../guide/connect.md), but no Envoy has been run, so try one job first",
       sign: .group { $0.services.contains { $0.connect?.isNative == false } }, isSerious: true),
     Self(
       "changes from other hosts, without ACLs", nomad: "accepted",

@@ -356,7 +356,7 @@ shows the values of one node.
 
 ## Properties and metadata
 
-Write these as `${{node.datacenter}}`, and [your own labels](../guide/clients.md#reserve-resources-and-label-the-node)
+Write these as `${{node.datacenter}}`, and [your own labels](../guide/clients.md)
 as `${{meta.rack}}`.
 
 {described("property", properties, PROPERTIES)}
