@@ -78,6 +78,14 @@ import Testing
     #expect(cluster.files == files)
   }
 
+  @Test func `a stolen token of the proxies is replaced without any option`() throws {
+    let (files, token) = (cluster.files, cluster.settings.text("proxy_token"))
+    let spoiled = cluster.settings.text().replacing(token, with: "to-be-replaced")
+    cluster.stored["/v1/var/settings"] = ["Items": try JSONValue(parsing: Array(spoiled.utf8))]
+    #expect(cluster.initialize("") && cluster.files == files)
+    #expect(![token, "to-be-replaced"].contains(cluster.settings.text("proxy_token")))
+  }
+
   @Test func `the options of a purged job are asked for, and not reset`() {
     cluster.stored.removeValue(forKey: "/v1/job/ingress")
     #expect(!cluster.initialize("") && cluster.agent.errors.contains("-upload-timeout, -traefik-image"))
