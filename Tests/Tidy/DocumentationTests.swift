@@ -76,7 +76,7 @@ import Testing
   @Test func `the guide has one word for a host, and one for an instance`() {
     let sample = ["Nodes, `node`, a [node pool](node.md)", "", "    nomad node", "", "A client's allocation."]
     #expect(Self.nomadsWords(in: sample) == ["nodes", "client", "allocation"])
-    let unchecked = ["backups", "install", "rebuild", "tutorial", "volumes"].map { "docs/guide/\($0).md" }
+    let unchecked = ["install", "tutorial"].map { "docs/guide/\($0).md" }
     for page in SourceTree.files(in: "docs/guide", extensions: ["md"]) where !unchecked.contains(page.path) {
       #expect(Self.nomadsWords(in: page.lines) == [], "\(page.path) should use the words of concepts.md")
     }

@@ -21,10 +21,10 @@ public struct BackupCost: Sendable {
   public init() {}
 
   /// The time until the next backup, in whole minutes. Up to `intervalMax`, backups then pause an application for at
-  /// most 0.2 % of the time, work on a set for 5 % and on all sets for 25 %, and copy half a megabyte a second.
+  /// most 0.2 % of the time, work on a set for 10 % and on all sets for 25 %, and copy half a megabyte a second.
   public var interval: Interval {
     let needs = [
-      pause * 500 * setsOfApplication, duration * max(20, 4 * setsOfCluster), .seconds(copiedBytes / 500_000),
+      pause * 500 * setsOfApplication, duration * max(10, 4 * setsOfCluster), .seconds(copiedBytes / 500_000),
     ]
     let bounded = min(needs.reduce(Self.intervalMin, max), Self.intervalMax)
     return .minutes(Int64((bounded.seconds / 60).rounded(.up)))
