@@ -100,8 +100,9 @@ public struct VolumeBackupObservations: Sendable {
     diagnostic.cause =
       "What tasks have stored there since \(GoTime(unixSeconds: copy.since.unixSeconds).text ?? "") is only in "
       + "\(copy.path.isEmpty ? name : copy.path)."
+    let place = history.volume.config.bytes > 0 ? "the file 'image' there, with 'mount -o loop,ro'" : "that folder"
     diagnostic.remedy =
-      "Take what you need from that folder. Then delete it with '\(diagnostic.command("volume copies -delete", name))'."
+      "Take what you need from \(place). Then delete it with '\(diagnostic.command("volume copies -delete", name))'."
     diagnostic.nodeID = "\(node.id)"
     diagnostic.since = copy.since.unixMilliseconds
     diagnostics.append(diagnostic)

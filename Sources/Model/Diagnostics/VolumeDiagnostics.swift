@@ -106,7 +106,8 @@ extension JobDiagnostics {
     diagnostic.cause = "Its volume \(volume) is on \(node.row.name), which \(state)."
     if node.row.status != Node.ready, let id = node.node.volumeIDs[volume] {
       let restore = diagnostic.command("volume restore -node NODE", id.shortID)
-      diagnostic.remedy += " If it is lost and the volume has a backup, run '\(restore)'. A new volume would be empty."
+      diagnostic.remedy +=
+        " If it is lost and the volume has a backup, switch it off and run '\(restore)'. A new volume would be empty."
     } else if let id = node.node.volumeIDs[volume] {
       let move = diagnostic.command("volume move", id.shortID, "NODE")
       diagnostic.remedy += " Or move the volume with '\(move)'. A new one of that name elsewhere would be empty."

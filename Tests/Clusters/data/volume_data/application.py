@@ -113,6 +113,8 @@ class Site:
         self.client = Client(self.clients)
         # The writes whose loss a command has announced.
         self.given_up = set()
+        # The files in a copy that `nomad status` has reported.
+        self.set_aside = set()
 
     def nomad(self, line, status=0):
         return self.server.run(f"cd shop; nomad {line}", status)
@@ -159,7 +161,7 @@ class Site:
         wanted = set(self.client.acknowledged) - self.given_up
         rows = set(map(int, eventually(lambda: self.nomad("job exec shop web sql -c 'select id from orders'")).split()))
         files = set(map(int, self.nomad("job exec shop web ls /uploads").split()))
-        expect((wanted - rows, rows - files), (set(), set()))
+        expect((wanted - rows, rows - files - self.set_aside), (set(), set()))
 
 
 @STEPS.add
@@ -220,6 +222,11 @@ def a_host_that_answers_is_not_replaced_unless_forced(site):
     home.run(cut % "D")
     site.says(f"Its copy on {home.name} was written to after it had been replaced")
     site.given_up |= set(site.client.acknowledged) - backup[1]
+    # On its return, the old web service finds the new database before it is told to stop.
+    site.says(f"{UPLOADS}: Its copy")
+    copy = site.history(UPLOADS)["AbandonedCopies"][0]["Path"]
+    listing = home.run(f"unshare --mount sh -ec 'mount -o loop {copy}/image /mnt; ls /mnt/data'")
+    site.set_aside = set(map(int, listing.split()))
     site.has_everything()
     site.nomad("volume copies -delete -yes")
     eventually(lambda: expect("was written to" in site.nomad("status"), False), 60, 1)

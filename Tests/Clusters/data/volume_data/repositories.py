@@ -149,3 +149,13 @@ def test_restic_that_keeps_trying(options):
     output = site.enable(status=1)
     expect_in(output, "restic cannot use the repository", "connection refused")
     expect("retrying" in output, False)
+
+
+@marks.root
+def test_room_for_a_sparse_file(options):
+    """Debian's restic 0.14 writes the holes, so the restore needs more room than the volume has taken."""
+    site = Site(options)
+    shell(f"truncate -s 300M {site.create('db')}/sparse")
+    site.enable("")
+    site.two.run("mkdir -p /var/lib/nomadd/host_volumes; mount -t tmpfs -o size=450m none /var/lib/nomadd/host_volumes")
+    site.refuses("volume restore -name copy -node two db", "sparse files", "needs 556")
