@@ -20,6 +20,8 @@ struct clogsearch {
   // The index of a byte of `word` that is rare in this block, or -1.
   int rare;
   char block[block_bytes];
+  // The lines of `block` as they are shown, if that differs.
+  char shown[block_bytes + 1];
 };
 
 clogsearch *clogsearch_open(const char *pattern, bool ignores_case) {
@@ -156,6 +158,36 @@ static const char *find_word(const clogsearch *search, const char *from, const c
   return nullptr;
 }
 
+// Where the escape sequence ends whose ESC is just before `at`. No sequence reaches beyond its line.
+static const char *after_escape(const char *at, const char *end) {
+  const auto skip = [&](char low, char high) {
+    while (at < end && *at >= low && *at <= high) at++;
+  };
+  if (at < end && *at == ']') {
+    // A title or a link. It ends with BEL, or with the next sequence.
+    while (at < end && *at != '\a' && *at != '\x1b' && *at != '\n') at++;
+    return at < end && *at == '\a' ? at + 1 : at;
+  }
+  const bool has_parameters = at < end && *at == '[';
+  at += has_parameters;
+  skip(' ', has_parameters ? '?' : '/');
+  return at < end && *at >= '0' && *at <= '~' ? at + 1 : at;
+}
+
+// Copies lines without their escape sequences and carriage returns, and ends the last. Returns the end of the copy.
+static const char *copy_as_shown(const char *from, const char *end, char *to) {
+  while (from < end) {
+    const char byte = *from++;
+    if (byte == '\x1b') {
+      from = after_escape(from, end);
+    } else if (byte != '\r') {
+      *to++ = byte;
+    }
+  }
+  if (end[-1] != '\n') *to++ = '\n';
+  return to;
+}
+
 // A place in the first matching line of `from ..< end`, which holds whole lines; null if none matches.
 static const char *find(const clogsearch *search, const char *from, const char *end) {
   if (!search->expression) return find_word(search, from, end);
@@ -182,14 +214,24 @@ int clogsearch_scan(
   } else if (base + count < *high) {
     if (const char *newline = last_newline(begin, end)) end = newline + 1;
   }
-  search->rare = rare_byte(search->word, begin, end);
+  // The pattern is for the text as it is shown. Most blocks have nothing else, and are searched where they are.
+  const bool is_copied = (search->expression || !search->word.empty()) &&
+    (memchr(begin, '\x1b', size_t(end - begin)) || memchr(begin, '\r', size_t(end - begin)));
+  const char *shown = is_copied ? search->shown : begin;
+  const char *const shown_end = is_copied ? copy_as_shown(begin, end, search->shown) : end;
+  search->rare = rare_byte(search->word, shown, shown_end);
   int found = 0;
   const char *rest = begin;
   while (rest < end && (is_backward || found < lines_max)) {
-    const char *match = find(search, rest, end);
+    const char *match = find(search, is_copied ? shown : rest, shown_end);
     if (match == nullptr) {
       rest = end;
       break;
+    }
+    if (is_copied) {
+      // The copy has the same lines, so both go on by the same number of them.
+      while ((shown = first_newline(shown, shown_end) + 1) <= match) rest = first_newline(rest, end) + 1;
+      match = rest;
     }
     const char *before = last_newline(rest, match), *after = first_newline(match, end);
     const char *start = before ? before + 1 : rest;

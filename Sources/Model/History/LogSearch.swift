@@ -197,3 +197,26 @@ public struct LoggedStream: Record, Hashable, Sendable {
     field("Task", &task)
   }
 }
+
+extension String {
+  /// A line of a log without its escape sequences and carriage returns, which is what a search's pattern must match.
+  /// `CLogSearch` follows the same rule for whole files.
+  public var asShown: String {
+    var text = String.UnicodeScalarView()
+    var rest = unicodeScalars[...]
+    while let scalar = rest.popFirst() {
+      if scalar != "\u{1B}" {
+        if scalar != "\r" { text.append(scalar) }
+      } else if rest.first == "]" {
+        // A title or a link. It ends with BEL, or with the next sequence.
+        rest = rest.drop { $0 != "\u{7}" && $0 != "\u{1B}" }
+        if rest.first == "\u{7}" { rest = rest.dropFirst() }
+      } else {
+        let hasParameters = rest.first == "["
+        rest = rest.dropFirst(hasParameters ? 1 : 0).drop { $0 >= " " && $0 <= (hasParameters ? "?" : "/") }
+        if let last = rest.first, last >= "0", last <= "~" { rest = rest.dropFirst() }
+      }
+    }
+    return String(text)
+  }
+}

@@ -104,6 +104,21 @@ import Workload
     #expect(none.lines == [] && none.pages > 4)
   }
 
+  @Test(arguments: [false, true]) func `a pattern matches a line as it is shown`(isBackward: Bool) throws {
+    let lines = [
+      "GET /ok \u{1B}[32m200\u{1B}[0m", "GET /fail \u{1B}[1;31m500\u{1B}(B\u{1B}[m", "", "\u{1B}]0;unended",
+      "GET \u{1B}]8;;http://x\u{1B}\\/fail\u{1B}]8;;\u{7} 500", "GET /fail 500\r", "cut \u{1B}[3", "\u{1B}[0m",
+    ]
+    #expect(lines.map(\.asShown) == ["GET /ok 200", "GET /fail 500", "", "", "GET /fail 500", "GET /fail 500", "cut ", ""])
+    try write([(10, lines.joined(separator: "\n"))], of: allocation(1))
+    let failed = [lines[1], lines[4], "GET /fail 500"]
+    let cases = ["GET /fail 500": failed, "l 50+$": failed, "31m": [], "^$": [lines[2], lines[3], lines[7]]]
+    for (pattern, wanted) in cases {
+      let found = try find { ($0.pattern, $0.isBackward, $0.linesMax) = (pattern, isBackward, 1) }
+      #expect(found.lines == (isBackward ? wanted.reversed() : wanted))
+    }
+  }
+
   @Test func `a search ends whatever the times say, and a long line is cut with a note`() throws {
     try write([(50, "a\n"), (10, "b\n"), (70, "c\n"), (5, String(repeating: "d", count: 70_000))], of: allocation(1))
     for isBackward in [false, true] {

@@ -56,20 +56,9 @@ public struct LastWords: Record, Hashable, Sendable {
 
   /// Strips colours and other control characters from a line, and truncates it to `lineLengthMax` characters.
   public static func plain(_ line: String) -> String {
-    var text = String.UnicodeScalarView()
-    var rest = line.unicodeScalars.prefix(1000)
-    while let scalar = rest.popFirst() {
-      if scalar == "\u{1B}", rest.first == "[" {
-        // A CSI sequence, such as a colour, which ends with the first character from 0x40 up.
-        rest = rest.dropFirst().drop { $0.value < 0x40 }.dropFirst()
-      } else if scalar == "\u{1B}", rest.first == "]" {
-        // An OSC sequence (a window title or a hyperlink), which ends with BEL or with ESC and a backslash.
-        rest = rest.drop { $0 != "\u{7}" && $0 != "\u{1B}" }
-        if rest.starts(with: "\u{1B}\\".unicodeScalars) { rest = rest.dropFirst(2) }
-      } else if scalar == "\t" || (scalar.properties.generalCategory != .control && !scalar.properties.isBidiControl) {
-        text.append(scalar == "\t" ? " " : scalar)
-      }
-    }
+    let shown = String(line.unicodeScalars.prefix(1000)).asShown.unicodeScalars.map { $0 == "\t" ? " " : $0 }
+    let text = String.UnicodeScalarView(
+      shown.filter { $0.properties.generalCategory != .control && !$0.properties.isBidiControl })
     return text.count > lineLengthMax ? String(text.prefix(lineLengthMax)) + "…" : String(text)
   }
 }

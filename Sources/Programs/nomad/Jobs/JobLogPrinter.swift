@@ -1,6 +1,7 @@
 import Base
 import Flags
 import HTTP
+import History
 import Patterns
 
 /// Prints the messages of `/v1/logs` in order of time. All times are in microseconds since 1970.
@@ -112,7 +113,7 @@ struct JobLogPrinter {
       let sortTime = max(source.sortTime ?? 0, time)
       source.sortTime = sortTime
       let text = line.string ?? ""
-      guard isWanted, time < until, pattern?.matches(text) != false else { continue }
+      guard isWanted, time < until, pattern?.matches(text.asShown) != false else { continue }
       let whole = Self.line(text, at: time, from: source.name, isTerminal: isTerminal)
       heldLines.append(Line(text: whole, sortTime: sortTime, arrival: now))
     }
