@@ -46,7 +46,7 @@ struct LastLines {
   private let options: QueryOptions
 
   private static let diagnosticsMax = 20
-  private static let tail: Int64 = 4096
+  private static let tail: Int64 = 16384
   private static let timeout = Interval.seconds(5)
   /// The minimum interval between two fetches for one diagnostic, however fast its task crashes.
   private static let fetchIntervalMin = Interval.seconds(1)
@@ -107,16 +107,16 @@ struct LastLines {
     }
     defer { fetches[key] = fetch }
     let all = fetch.stream?.take(update) ?? []
-    let lines = all.suffix(100).filter { $0.time == 0 || $0.time / 1_000_000 >= fetch.since }
-    fetch.lines = LastWords(fetch.lines + lines.map(\.text)).lines
+    let lines = all.suffix(LastWords.linesReadMax).filter { $0.time == 0 || $0.time / 1_000_000 >= fetch.since }
+    fetch.lines = (fetch.lines + lines.map(\.text)).suffix(LastWords.linesReadMax)
     fetch.lastTime = lines.last.map { $0.time / 1_000_000 } ?? fetch.lastTime
     guard let ending = fetch.stream?.ending else { return false }
     outbox.cancel(ticket)
     fetch.stream = nil
     fetch.until = outbox.now.instant + Self.fetchIntervalMin
-    let read =
-      fetch.lines.isEmpty
-      ? nil : (excerpt: Excerpt(lines: fetch.lines, stream: fetch.request.stream), time: fetch.lastTime)
+    let words = LastWords(fetch.lines).lines
+    fetch.lines = []
+    let read = words.isEmpty ? nil : (excerpt: Excerpt(lines: words, stream: fetch.request.stream), time: fetch.lastTime)
     if fetch.request.stream == "stderr" {
       fetch.errors = read
       fetch.request.stream = "stdout"

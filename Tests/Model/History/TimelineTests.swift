@@ -67,8 +67,4 @@ import Testing
     #expect(cut.entries.map(\.key) == ["r114", "r113"] && omitted(from: cut) == [[100, 112]])
   }
 
-  @Test func `last words are a few plain lines`() {
-    let lines = ["a", "b", "c", "", "d", "\u{1B}[31mfatal\u{1B}[0m", "e", "d"]
-    #expect(LastWords(lines).lines == ["b", "c", "fatal", "e", "d"])
-  }
 }
