@@ -51,12 +51,15 @@ extension Overview {
     public var minutes: [Minute] = []
     /// Whether requests go uncounted now, because the issuer does not work or a proxy gives no metrics.
     public var isPartial = false
+    /// The starts of the minutes whose counts may be too low, in Unix milliseconds.
+    public var partialMinutes: [Int64] = []
 
     public init() {}
 
     public mutating func declare(_ field: inout Fields) {
       field("Minutes", &minutes, .neverNil)
       field("IsPartial", &isPartial)
+      field("PartialMinutes", &partialMinutes, .neverNil)
     }
   }
 }

@@ -9,6 +9,7 @@ struct TrafficObservations {
 
   private let entries: [JobKey: TrafficReport.Entry]
   private let isPartial: Bool
+  private let partialMinutes: [Int64]
   private let isRecent: Bool
 
   /// A report that cannot be read counts as none, since the issuer replaces it within a minute.
@@ -16,6 +17,7 @@ struct TrafficObservations {
     let report = stored.flatMap { TrafficReport($0.text) } ?? TrafficReport()
     entries = Dictionary(report.entries.map { (JobKey(namespace: $0.namespace, id: $0.job), $0) }) { first, _ in first }
     isPartial = report.isPartial || !isIssuerWorking
+    partialMinutes = report.partialMinutes.map { $0 * 1000 }
     isRecent = now - (stored?.writtenAt ?? now) < Self.failureAgeMax
   }
 
@@ -23,6 +25,7 @@ struct TrafficObservations {
     guard let entry = entries[job] else { return nil }
     var traffic = Overview.Traffic()
     traffic.isPartial = isPartial
+    traffic.partialMinutes = partialMinutes
     traffic.minutes = entry.minutes.map { stored in
       var minute = Overview.Traffic.Minute()
       minute.at = stored.start * 1000

@@ -102,7 +102,7 @@ public struct TrafficPoint: Record, Hashable, Sendable {
   public var requestsPeak: Int64 = 0, errorsPeak: Int64 = 0
   /// Milliseconds: the mean, and the highest 95th percentile of a minute. Both are 0 if no request was timed.
   public var latency: Int64 = 0, latencyPeak: Int64 = 0
-  /// Whether some proxy gave no counts, so that these are too low.
+  /// Whether some requests may not have been counted, as when a proxy gave no counts or the issuer has moved.
   public var isPartial = false
 
   public init() {}

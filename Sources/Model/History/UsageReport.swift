@@ -95,7 +95,8 @@ public struct UsageReport: Record, Hashable, Sendable {
       // Several nodes keep the same counts, so the most complete copy is taken.
       for point in part.traffic where period.contains(point.at) {
         let known = counted[point.at] ?? TrafficPoint()
-        if (point.requests, point.minutes) > (known.requests, known.minutes) { counted[point.at] = point }
+        let ranks = [point, known].map { ($0.requests, $0.minutes, $0.isPartial ? 1 : 0) }
+        if ranks[0] > ranks[1] { counted[point.at] = point }
       }
     }
     traffic = counted.values.sorted { $0.at < $1.at }

@@ -43,6 +43,8 @@ public struct TrafficReport: Equatable, Sendable {
   public var entries: [Entry] = []
   /// Whether some proxy gives no metrics, so that the latest counts are too low.
   public var isPartial = false
+  /// The starts of the minutes whose counts may be too low, because the issuer or a proxy has ended; the oldest first.
+  public var partialMinutes: [Int64] = []
 
   public init() {}
 
@@ -51,11 +53,14 @@ public struct TrafficReport: Equatable, Sendable {
     guard let json = try? JSONValue(parsing: Array(text.utf8)), let listed = json["Jobs"]?.array else { return nil }
     entries = listed.map(Entry.init(json:))
     isPartial = json["Partial"]?.bool ?? false
+    let starts = (json["PartialMinutes"]?.array ?? []).suffix(Self.minutesMax)
+    partialMinutes = starts.map { Int64(UInt32(clamping: $0.integer ?? 0)) }
   }
 
   /// The stored form, which is JSON.
   public var text: String {
-    JSONValue.object(["Partial": .bool(isPartial), "Jobs": .array(entries.map(\.json))]).text()
+    let starts = JSONValue.array(partialMinutes.map(JSONValue.integer))
+    return JSONValue.object(["Partial": .bool(isPartial), "PartialMinutes": starts, "Jobs": .array(entries.map(\.json))]).text()
   }
 }
 

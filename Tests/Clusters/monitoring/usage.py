@@ -72,6 +72,12 @@ def count_requests(server):
                                for each in server.ask("usage/job/leak?since=1h")["Traffic"]],
                               [(30, 3, 40), (10, 0, 90), (0, 0, 0)]))
     passed("Requests are kept; a minute that was counted is zero, and the others are gaps")
+    report = {"Jobs": [entry], "PartialMinutes": [entry["Start"] + 60, entry["Start"] + 120]}
+    server.ask("var/traffic?namespace=ingress", {"Items": {"report": json.dumps(report)}}, "PUT")
+    eventually(lambda: expect([(each["Requests"], each["IsPartial"])
+                               for each in server.ask("usage/job/leak?since=1h")["Traffic"][:3]],
+                              [(30, False), (10, True), (0, True)]))
+    passed("A minute whose counts an issuer has taken along is marked, also if it was stored before")
 
 
 @marks.root

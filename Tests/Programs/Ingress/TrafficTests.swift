@@ -69,6 +69,23 @@ import Workload
     #expect(site.requests == 8010)
   }
 
+  @Test func `the minutes in which the issuer or a proxy has ended are marked for an hour`() {
+    var site = Site()
+    site.serve([200: 1], rounds: 8)
+    site.serve([500: 7])
+    #expect(site.report.partialMinutes == [])
+    site.machine = TrafficMachine(resuming: site.report, at: site.now)
+    site.serve([:], rounds: 10)
+    #expect(site.minutes.allSatisfy { $0.errors == 0 } && site.report.partialMinutes == [60_060, 60_120])
+    site.startedAt = site.now
+    site.serve([:], rounds: 4)
+    _ = site.machine.update([:], jobs: [:], at: site.now)
+    site.serve([:], rounds: 4)
+    #expect(site.report.partialMinutes.suffix(2) == [60_300, 60_360] && TrafficReport(site.report.text) == site.report)
+    site.serve([:], rounds: 4 * 61)
+    #expect(site.report.partialMinutes == [])
+  }
+
   @Test func `a WebSocket has no latency`() {
     var site = Site()
     site.scheme = "websocket"

@@ -66,7 +66,7 @@ struct UsageStore: Sendable {
           try database.run(
             """
             INSERT INTO traffic VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7) ON CONFLICT (owner, at) DO UPDATE
-            SET requests = ?3, errors = ?4, mean = ?5, p95 = ?6, partial = ?7 WHERE requests < ?3
+            SET requests = ?3, errors = ?4, mean = ?5, p95 = ?6, partial = ?7 WHERE (requests, partial) < (?3, ?7)
             """, ([id, minute.at] + counts.map { Int64(UInt32(clamping: $0)) }).map(SQLiteValue.integer))
         }
       }

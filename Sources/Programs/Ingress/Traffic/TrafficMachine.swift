@@ -19,11 +19,17 @@ struct TrafficMachine {
   private var updatedAt: Int64
   private var readings: [String: (metrics: ProxyMetrics, time: Int64)] = [:]
   private var histories: [JobKey: History] = [:]
+  /// The proxies of the last update.
+  private var addresses: Set<String> = []
+  private var partialMinutes: Set<Int64> = []
 
   /// Continues the report of a former issuer.
   init(resuming report: TrafficReport, at now: Int64) {
     startedAt = now
     updatedAt = now
+    // The former issuer has taken along what it had counted since its last report. Of a longer absence, the earlier
+    // minutes are in no report at all, and so are gaps.
+    if !report.entries.isEmpty { partialMinutes = Set(report.partialMinutes + [now / 60 * 60 - 60, now / 60 * 60]) }
     for entry in report.entries {
       var history = History(minutes: entry.minutes)
       if let failure = entry.failure { history.window.resume(failure, at: entry.minutes.last?.start ?? now) }
@@ -36,7 +42,8 @@ struct TrafficMachine {
   mutating func update(_ proxies: [String: ProxyMetrics?], jobs: [String: JobKey], at now: Int64) -> TrafficReport? {
     let failing = failingJobs
     let minute = updatedAt / 60 * 60
-    updatedAt = now
+    if !addresses.isSubset(of: proxies.keys) { markPartial() }
+    addresses = Set(proxies.keys)
     readings = readings.filter { abs(now - $0.value.time) <= Self.silenceSecondsMax }
     var samples: [JobKey: ErrorWindow.Sample] = [:]
     for case (let address, let metrics?) in proxies {
@@ -54,6 +61,8 @@ struct TrafficMachine {
         samples[job] = sample
       }
     }
+    updatedAt = now
+    partialMinutes = partialMinutes.filter { (0..<Int64(TrafficReport.minutesMax) * 60).contains(now - $0) }
     let current = Set(jobs.values)
     for job in current.union(histories.keys) {
       var history = histories[job] ?? History()
@@ -65,8 +74,12 @@ struct TrafficMachine {
     var report = TrafficReport()
     report.entries = entries
     report.isPartial = proxies.values.contains { $0 == nil }
+    report.partialMinutes = partialMinutes.sorted()
     return report
   }
+
+  /// A proxy has ended, and with it what it had counted since the last reading.
+  private mutating func markPartial() { partialMinutes.insert(updatedAt / 60 * 60) }
 
   private var failingJobs: Set<JobKey> { Set(histories.filter { $0.value.window.failure != nil }.keys) }
 
@@ -79,7 +92,10 @@ struct TrafficMachine {
       return start > max(startedAt, now - Self.silenceSecondsMax) ? metrics.counts : [:]
     }
     // The start time also moves when the host's clock is set, but then it stays in the past.
-    if start != last.metrics.startedAt, start >= last.time - Self.clockSkewSecondsMax { return metrics.counts }
+    if start != last.metrics.startedAt, start >= last.time - Self.clockSkewSecondsMax {
+      markPartial()
+      return metrics.counts
+    }
     var increase = metrics.counts
     // Traefik forgets a router that is removed, so a lower count has begun at zero.
     for (series, counts) in last.metrics.counts where counts.requests <= increase[series]?.requests ?? 0 {

@@ -67,8 +67,8 @@ struct UsageText {
     let rows =
       ["Requests", "Errors"].map { name in row(name, mean: sum { $0.amount(name) } / minutes, unit: "/min") }
       + [row("Latency", mean: sum { $0.amount("Latency") * $0.amount("Requests") } / timed, unit: " ms")]
-    let note = points.contains { $0.flag("IsPartial") } ? "\nAt times some proxy gave no counts." : ""
-    return Self.layOut("Ingress", rows) + note
+    let partial = points.last { $0.flag("IsPartial") }.map { Self.time($0.integer("At")) }
+    return Self.layOut("Ingress", rows) + (partial.map { "\nSome requests were not counted, last at about \($0)" } ?? "")
   }
 
   private static func layOut(_ title: String, _ rows: [[String]]) -> String {

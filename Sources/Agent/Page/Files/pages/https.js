@@ -88,7 +88,7 @@ export function https() {
       Kind === 'node-down' && proxies.some(node => node.ID === NodeID))),
     all.length ? section('Names', [filterField('Filter names'), namespaceMenu(all)], nameTable(names)) : noNames(),
     counted.length > 0 &&
-      section('The last hour', counted[0].Traffic.IsPartial && partialNote(), trafficTable(counted)),
+      section('The last hour', partialNote(counted[0].Traffic), trafficTable(counted)),
     proxies.length > 0 && section('Proxies',
       [quiet('Jobs'), own.map(job => h('a.more', {href: jobLink(job)}, job.ID))], proxyTable(proxies)),
     own.length > 0 && command('nomad ingress status'),

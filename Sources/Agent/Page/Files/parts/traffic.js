@@ -39,7 +39,10 @@ export function bars(label, minutes, layers) {
       h('rect.slot', {x: minute.x, width: 1, height: 100}), bar(minute))));
 }
 
-export const partialNote = () => status('warn', 'Some requests are not being counted');
+export const partialNote = ({IsPartial, PartialMinutes}) => IsPartial
+  ? status('warn', 'Some requests are not being counted')
+  : PartialMinutes.length > 0 &&
+    status('idle', `Some requests were not counted, last at ${clock(PartialMinutes.at(-1)).slice(0, 5)}`);
 
 /** The section of a job's page, from its row of the overview. */
 export function trafficSection(row) {
@@ -49,7 +52,7 @@ export function trafficSection(row) {
     h('p', h('strong', figure), ` ${words}`), bars(`${title} by minute`, minutes, layers),
     h('.axis', h('span', '1 h ago'), top && h('span', `peak ${top}`), h('span', 'now')));
   const rate = name => peak(minutes, name) > 0 && `${number(peak(minutes, name))}/min`;
-  return section('The last hour', row.Traffic.IsPartial ? partialNote() : quiet('Updated each minute'), h('.tiles',
+  return section('The last hour', partialNote(row.Traffic) || quiet('Updated each minute'), h('.tiles',
     tile('Requests', '', number(hour.requests), 'through the ingress', {Requests: 'used'}, rate('Requests')),
     tile('Errors', 'status 5xx', number(hour.errors), hour.errors ? `or ${errorShare(hour)} of the requests` : '',
       {Errors: 'failed'}, rate('Errors')),

@@ -38,16 +38,17 @@ struct TrafficArchiver: Service {
   }
 
   /// A report lists only minutes with requests. That it was written shows that the minute before was counted, so that
-  /// one becomes a zero, and no gap.
+  /// one becomes a zero, and no gap. So does a partial minute, which needs a point to be marked.
   static func delivery(of report: TrafficReport, writtenAt: WallTime) -> TrafficDelivery {
     // The issuer writes in the first 15 seconds of a minute, by a clock that may be a little ahead.
     let counted = ((writtenAt.unixSeconds + 10) / 60 - 1) * 60
     var delivery = TrafficDelivery()
     delivery.entries = report.entries.map { stored in
       var minutes = stored.minutes.filter { $0.start <= counted + 120 }
-      if !minutes.contains(where: { $0.start == counted }) {
+      for start in [counted] + report.partialMinutes
+      where start <= counted + 120 && !minutes.contains(where: { $0.start == start }) {
         minutes.append(TrafficReport.Minute())
-        minutes[minutes.count - 1].start = counted
+        minutes[minutes.count - 1].start = start
       }
       var entry = TrafficDelivery.Entry()
       entry.job = JobKey(namespace: stored.namespace, id: stored.job)
@@ -55,7 +56,7 @@ struct TrafficArchiver: Service {
         var point = TrafficPoint()
         (point.at, point.requests, point.errors) = (minute.start * 1000, minute.requests, minute.errors)
         (point.latency, point.latencyPeak) = (minute.meanMilliseconds, minute.p95Milliseconds)
-        point.isPartial = report.isPartial && minute.start >= counted
+        point.isPartial = (report.isPartial && minute.start >= counted) || report.partialMinutes.contains(minute.start)
         return point
       }
       return entry
