@@ -20,7 +20,7 @@ import Workload
 
   @Test mutating func `versions say what they did, and a release has its commit but no values of settings`() throws {
     try scene.job("api", count: 3, version: 1)
-    try scene.job("api", count: 3, version: 2, #""Meta":{"password":"hunter2"},"#)
+    try scene.job("api", count: 3, version: 2, #""Meta":{"nomadd_image":"a@b","password":"hunter2","user":"a"},"#)
     try scene.job("api", count: 3, version: 3)
     try scene.job("api", count: 3, version: 4, #""Stop":true,"#)
     try scene.job("api", count: 3, version: 5)
@@ -31,8 +31,8 @@ import Workload
     scan.add(versions: versions) { $0 == 2 ? source : nil }
     #expect(
       said.reversed() == [
-        "api | was released", "api | was scaled from 1 to 3", "api | was released | Changed: Meta[password].",
-        "api | was reverted to version 1 | Changed: Meta[password].", "api | was stopped", "api | was started again",
+        "api | was released", "api | was scaled from 1 to 3", "api | was released | Changed: build and meta.",
+        "api | was reverted to version 1 | Changed: build and meta.", "api | was stopped", "api | was started again",
       ])
     #expect(scan.entries.map(\.commit) == ["", "", "", "0123abcd", "", ""])
   }

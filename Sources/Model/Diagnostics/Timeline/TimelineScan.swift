@@ -57,7 +57,9 @@ public struct TimelineScan: Sendable {
       entry.kind = .release
       let same = earlier.dropFirst().first { $0.specification.isSame(as: job.specification) }
       entry.text = same.map { "was reverted to version \($0.version)" } ?? "was released"
-      if !changes.isEmpty { entry.detail = "Changed: \(listed(changes.map(\.text))).".forTimeline }
+      var seen: Set<String> = []
+      let texts = changes.map(\.text).filter { seen.insert($0).inserted }
+      if !texts.isEmpty { entry.detail = "Changed: \(listed(texts)).".forTimeline }
     }
   }
 
@@ -223,12 +225,12 @@ extension JobDiff {
     let owner: String
     let name: String
     var old = "", new = ""
+    var isGroup = false
 
-    /// Only values that are no secrets are shown, because the timeline outlives a job that is purged.
     var text: String {
-      let showsValues = ["image", "Count", "CPU", "MemoryMB", "MemoryMaxMB"].contains(name)
-      let values = showsValues && !old.isEmpty && !new.isEmpty ? " from \(old) to \(new)" : ""
-      return name + (owner.isEmpty ? "" : " of \(owner)") + values
+      let change = SettingChange(name, from: old, to: new)
+      let images = name == "image" && !old.isEmpty && !new.isEmpty ? " from \(old) to \(new)" : ""
+      return (isGroup ? name : change.noun) + (owner.isEmpty ? "" : " of \(owner)") + change.values + images
     }
   }
 
@@ -251,7 +253,7 @@ extension JobDiff {
     for group in groups {
       let name = groups.count > 1 ? group.name : ""
       guard group.change != .added, group.change != .deleted else {
-        found.append(Difference(owner: "", name: "group \(group.name)"))
+        found.append(Difference(owner: "", name: "group \(group.name)", isGroup: true))
         continue
       }
       add(group.fields, group.objects, of: name)

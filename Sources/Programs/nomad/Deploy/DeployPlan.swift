@@ -133,28 +133,14 @@ struct DeployPlan {
     }
   }
 
-  /// The words for a job's blocks and fields where they differ from Compose's.
-  private static let words = [
-    "Template": "files", "VolumeMount": "volumes", "Volume": "volumes", "Network": "ports",
-    "Service": "routes or check",
-    "args": "command", "Meta[\(ImageReference.metaKey)]": "build", "Meta[nomadd_after]": "depends_on",
-    "Count": "instances", "MemoryMB": "reserved memory", "memory_hard_limit": "memory limit", "CPU": "reserved CPU",
-    "RestartPolicy": "restart", "Secret": "secrets",
-  ]
-
-  /// Only numbers are shown with their values. A text could be a secret that was not recognised.
   private static func details(_ block: DiffView) -> [String] {
     guard block.type == "Edited" else { return block.type == "None" ? [] : ["task " + block.name] }
     let (opened, whole) = (["Config", "Resources"], block.objects.filter { $0.type != "None" })
     let parts = whole.filter { opened.contains($0.name) }.flatMap(\.fields)
     let fields = (block.fields + parts).filter { $0.type != "None" }.map { field -> String in
-      if field.name.hasPrefix("Env[") { return "variable " + field.name.dropFirst(4).dropLast() }
-      let key = String(field.name.prefix { $0 != "[" })
-      let word = words[field.name] ?? words[key] ?? key.lowercased()
-      guard ["Count", "MemoryMB", "memory_hard_limit", "CPU"].contains(key), field.type == "Edited" else { return word }
-      return "\(word) from \(field.old) to \(field.new)" + (key == "Count" ? "" : key == "CPU" ? " MHz" : " MB")
+      SettingChange(field.name, from: field.old, to: field.new).text
     }
-    return fields + whole.filter { !opened.contains($0.name) }.map { words[$0.name] ?? $0.name.lowercased() }
+    return fields + whole.filter { !opened.contains($0.name) }.map { SettingChange($0.name).text }
   }
 
   // MARK: Output
