@@ -172,6 +172,13 @@ def await_end(host, seconds):
                 seconds, 1)
 
 
+def since_the_order(host):
+    """The entries of the timeline from the beginning of the first host's turn."""
+    entries = host.ask("timeline")["Entries"]
+    start = min((each["At"] for each in entries if each["Text"] == "was rebooted"), default=0)
+    return [(each["Text"], each["Detail"][:14]) for each in entries if each["Kind"] != "outcome" and each["At"] >= start]
+
+
 @marks.root
 def test_the_only_host(options):
     command = f"{options.bin}/nomad"
@@ -187,6 +194,7 @@ def test_the_only_host(options):
                   *(line for line in shown if line.startswith(("db ", "The servers "))))
         expect(await_end(host, 240)["Text"], "Rebooted host1.")
         expect_in(host.run(command, ["node", "reboot", "-yes", "host1"]), "rebooted within the last hour")
+        eventually(lambda: expect(since_the_order(host), [("was rebooted", "It was ordered")]), 60, 1)
         first, second = (host.home / "lib/data/starts").read_text().split()
         expect((host.home / "lib/data/stops").read_text().split(), ["worker", "store"])
         [node] = host.ask("nodes")

@@ -101,7 +101,8 @@ def test_timeline(options):
     name = wait("an instance", lambda: running(site.agent, "shop"))[0]["NodeName"]
     host, other = sorted(site.clients, key=lambda each: each.name != name)
     site.reboot(host)
-    site.says(f"timeline -node={name}", f"{name} was rebooted", f"shop was interrupted by a reboot of {name}")
+    site.says(f"timeline -node={name}", f"{name} was rebooted", "Interrupted: shop.")
+    site.says("job timeline shop", f"shop was interrupted by a reboot of {name}")
     site.ask(f"node/{site.node_id(name)}/drain", {"DrainSpec": {"Deadline": 60 * 10**9}})
     site.says("job timeline shop", f"moved from {name} to {other.name}", "Its node was drained.")
 

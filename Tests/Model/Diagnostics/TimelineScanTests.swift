@@ -68,6 +68,47 @@ import Workload
     #expect(scan.entries.map(\.scope) == ["nodes", "jobs/default"])
   }
 
+  /// What a reader gets of the scan and of `more`, the oldest first.
+  private func read(_ more: [TimelineEntry], job: String = "") -> [String] {
+    var answer = TimelineExchange()
+    answer.entries = (scan.entries + more).filter { job.isEmpty || $0.jobID == job }
+    let entries = Timeline([answer], to: TimelineQuery(), now: Scene.now.unixMilliseconds).entries.reversed()
+    return entries.map { [$0.subject, $0.text, $0.author, $0.detail].filter { !$0.isEmpty }.joined(separator: " | ") }
+  }
+
+  private func problem(_ text: String, from start: Int64, to end: Int64, on node: String = "", job: String = "api")
+    -> TimelineEntry
+  {
+    var entry = TimelineEntry(.problem, key: text, at: Scene.ago(start).unixMilliseconds, scope: "")
+    (entry.until, entry.text, entry.nodeID, entry.jobID) = (Scene.ago(end).unixMilliseconds, text, node, job)
+    return entry
+  }
+
+  @Test mutating func `a planned reboot is one entry with its author, and hides nothing else`() {
+    scene.allocation(.running)
+    var node = scene.nodes[0]
+    let events: [(String, Int64)] = [
+      (NodeEvent.markedIneligible, 900), (NodeEvent.stoppedAnswering, 870), (NodeEvent.rebooted, 800),
+      (NodeEvent.answersAgain, 799), (NodeEvent.markedEligible, 798), (NodeEvent.drainSet, 790),
+      (NodeEvent.stoppedAnswering, 60), (NodeEvent.heartbeatMissed, 50), (NodeEvent.rebooted, 10),
+    ]
+    for (message, age) in events { node.append(NodeEvent(message, at: Scene.ago(age)), at: UInt64(1000 - age)) }
+    let planned = TimelineScan.PlannedReboot(from: Scene.ago(900), until: Scene.now, author: "anna")
+    scan.add(node, planned: planned) { [all = scene.allocations] in all }
+    let problems = [
+      problem("stalled", from: 795, to: 780, on: "\(node.id)"), problem("unplaced", from: 880, to: 790),
+      problem("server down", from: 860, to: 795, job: ""), problem("lasting", from: 850, to: 500, on: "\(node.id)"),
+      problem("elsewhere", from: 840, to: 830, on: "other"), problem("unrelated", from: 830, to: 820, job: "mail"),
+    ]
+    #expect(
+      read(problems) == [
+        "pi1 | was rebooted | anna | It was ordered with 'nomad node reboot'. Interrupted: api.", "lasting",
+        "elsewhere", "unrelated", "pi1 | began to drain", "pi1 | was rebooted | Interrupted: api.",
+      ])
+    let interruption = "api | was interrupted by a reboot of pi1"
+    #expect(read(problems, job: "api") == [interruption + " | anna", "lasting", "elsewhere", interruption])
+  }
+
   @Test mutating func `a node that returns after it was forgotten joins a second time`() {
     var node = scene.nodes[0]
     node.append(NodeEvent(NodeEvent.registered, at: Scene.now), at: 0)

@@ -73,7 +73,7 @@ extension Diagnostic {
   /// Whether this only tells of an event that has an entry of its own. How long it is shown is no duration of a fault.
   fileprivate var recallsEvent: Bool {
     switch kind {
-    case .outOfMemory, .nodeDraining: true
+    case .outOfMemory, .nodeDraining, .rebooting: true
     case .crashing, .deploymentFailed: severity != .error
     default: false
     }

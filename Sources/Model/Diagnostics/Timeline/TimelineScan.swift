@@ -115,14 +115,17 @@ public struct TimelineScan: Sendable {
   public mutating func add(_ new: Allocation, replacing old: Allocation, on node: Node?) {
     guard new.createIndex > index, let job = new.job else { return }
     let reason: String
+    var mayBeOfReboot = false
     if old.clientStatus == .lost || old.clientStatus == .unknown {
       reason = "Its node was down."
+      mayBeOfReboot = true
     } else if old.preemptedBy != nil {
       reason = "A job of higher priority needed the room."
     } else if old.transition.migrates == true {
       let drain = try? node?.lastDrain.decoded()
       let isDrained = drain.map { $0.startedAt.wall <= new.createTime && $0.isRecent(at: new.createTime) } ?? false
-      reason = isDrained ? "Its node was drained." : "A command has moved it, or a reboot has spread the job again."
+      reason = isDrained ? "Its node was drained." : "A command or a reboot has moved it."
+      mayBeOfReboot = !isDrained
     } else if old.job?.version != job.version {
       return
     } else {
@@ -132,6 +135,7 @@ public struct TimelineScan: Sendable {
     let text = hasMoved ? "moved from \(old.nodeName) to \(new.nodeName)" : "was replaced"
     var entry = TimelineEntry(.move, text.forTimeline, new, of: job, at: new.createTime)
     entry.detail = reason
+    if mayBeOfReboot { entry.rebootPart = .symptom }
     entry.formerNodeID = old.nodeID?.description ?? ""
     if hasMoved { entry.place = "" }
     entries.append(entry)
@@ -148,9 +152,30 @@ public struct TimelineScan: Sendable {
     NodeEvent.rebooted: "was rebooted",
   ]
 
+  /// The turn of a host in `nomad node reboot`.
+  public struct PlannedReboot: Sendable {
+    /// From the beginning of the turn to the latest time at which a boot can be its result.
+    let period: ClosedRange<Int64>
+    let author: String
+
+    /// `author` is empty without ACLs.
+    public init(from start: WallTime, until end: WallTime, author: String) {
+      // The times of a node's events may be whole seconds.
+      period = (start.unixSeconds * 1000)...max(start, end).unixMilliseconds
+      self.author = author
+    }
+  }
+
+  private static let silences = [NodeEvent.heartbeatMissed, NodeEvent.stoppedAnswering]
+  private static let drains = [NodeEvent.drainSet, NodeEvent.drainDisabled, NodeEvent.drainComplete]
+  /// A host that was silent for more milliseconds than this has had an outage, which keeps its own entries.
+  private static let rebootLengthMax: Int64 = 600_000
+
   /// Adds a node's events. A reboot is also added to each job that it has interrupted, among the node's `allocations`.
-  public mutating func add(_ node: Node, allocations: () -> [Allocation]) {
-    for event in (try? node.events.decoded()) ?? [] where !event.time.isZero {
+  /// `planned` is the node's turn in the latest `nomad node reboot`, if it has had one.
+  public mutating func add(_ node: Node, planned: PlannedReboot? = nil, allocations: () -> [Allocation]) {
+    let events = ((try? node.events.decoded()) ?? []).filter { !$0.time.isZero }
+    for (position, event) in events.enumerated() {
       // The event of the first registration has no index.
       let eventIndex = max(event.createIndex, node.createIndex)
       guard eventIndex > index else { continue }
@@ -161,20 +186,45 @@ public struct TimelineScan: Sendable {
       entry.subject = node.name.forTimeline
       entry.text = text
       entry.nodeID = "\(node.id)"
-      if [NodeEvent.heartbeatMissed, NodeEvent.stoppedAnswering, NodeEvent.rebooted].contains(event.message) {
-        entry.severity = Diagnostic.Severity.warning.rawValue
+      if Self.silences.contains(event.message) { entry.severity = Diagnostic.Severity.warning.rawValue }
+      guard event.message == NodeEvent.rebooted else {
+        if Self.nodeEvents[event.message] != nil, !(Self.drains + [NodeEvent.registered]).contains(event.message) {
+          entry.rebootPart = .symptom
+        }
+        entries.append(entry)
+        continue
       }
+      Self.describe(reboot: &entry, after: events[..<position], planned: planned)
       entries.append(entry)
-      guard event.message == NodeEvent.rebooted else { continue }
       for allocation in allocations() where !allocation.isTerminal && allocation.createIndex < event.createIndex {
         guard let job = allocation.job else { continue }
         var interruption = TimelineEntry(.node, key, of: job, at: time)
         interruption.text = "was interrupted by a reboot of \(entry.subject)"
-        interruption.severity = entry.severity
+        (interruption.at, interruption.rebootPart) = (entry.at, .whole)
+        (interruption.severity, interruption.author) = (entry.severity, entry.author)
         interruption.nodeID = entry.nodeID
         entries.append(interruption)
       }
     }
+  }
+
+  /// Moves the beginning of the entry back to the order, or else to when the host fell silent.
+  private static func describe(
+    reboot entry: inout TimelineEntry, after earlier: ArraySlice<NodeEvent>, planned: PlannedReboot?
+  ) {
+    entry.rebootPart = .whole
+    let formerBoot = earlier.last { $0.message == NodeEvent.rebooted }?.time.wall.unixMilliseconds ?? .min
+    if let planned, planned.period.contains(entry.until), !planned.period.contains(formerBoot) {
+      entry.at = planned.period.lowerBound
+      entry.author = planned.author.forTimeline
+      entry.detail = "It was ordered with 'nomad node reboot'."
+      return
+    }
+    entry.severity = Diagnostic.Severity.warning.rawValue
+    // The registration that tells of the boot may have ended the silence just before.
+    let before = earlier.reversed().drop { $0.time.wall.unixMilliseconds >= entry.until - 1000 && !silences.contains($0.message) }
+    let start = before.prefix { silences.contains($0.message) }.last?.time.wall.unixMilliseconds ?? entry.until
+    if (0...rebootLengthMax).contains(entry.until - start) { entry.at = start }
   }
 }
 

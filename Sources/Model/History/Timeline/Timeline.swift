@@ -101,7 +101,7 @@ public struct Timeline: Record, Hashable, Sendable {
       omit("Older entries about \(mark.subject) were deleted to make room.", .expired, mark.at, mark.until)
     }
 
-    entries = Self.folding(all.filter { $0.kind != .watch && $0.kind != .trimmed })
+    entries = Self.folding(Self.foldingReboots(all.filter { $0.kind != .watch && $0.kind != .trimmed }))
     var cutAt = answers.map(\.cutAt).max() ?? 0
     entries.sort { ($0.until, $0.key) > ($1.until, $1.key) }
     let limit = max(1, query.limit)

@@ -20,6 +20,15 @@ public struct TimelineEntry: Record, Hashable, Sendable {
     public var isCounted: Bool { self == .crash || self == .move || self == .run }
   }
 
+  /// How an entry relates to a reboot, of which a reader gets one entry.
+  public enum RebootPart: String, WireEnum, Sendable {
+    case none = ""
+    /// The reboot itself, from its first sign until the host was back. With a `jobID`, it is that job's interruption.
+    case whole
+    /// Something that reboots cause, among other things.
+    case symptom
+  }
+
   /// Who may see an entry.
   public enum Scope {
     /// Callers with `node:read`.
@@ -50,7 +59,7 @@ public struct TimelineEntry: Record, Hashable, Sendable {
   public var lines: [String] = []
   /// The version of the job; nil if the entry is about none.
   public var version: UInt64?
-  /// Who has submitted the version, and the commit that `nomad deploy` has recorded; empty if not known.
+  /// Who has submitted the version or ordered the reboot, and the commit of `nomad deploy`; empty if not known.
   public var author = "", commit = ""
   /// The objects that the entry is about; each is empty if it does not apply. A run counts as its parent job.
   public var namespace = "", jobID = "", allocationID = "", task = "", nodeID = ""
@@ -60,6 +69,7 @@ public struct TimelineEntry: Record, Hashable, Sendable {
   public var place = ""
   /// One of `Scope`.
   public var scope = ""
+  public var rebootPart = RebootPart.none
 
   /// The beginning of the line among a version's variables in which `nomad deploy` records the commit.
   public static let commitPrefix = "# commit "
@@ -101,6 +111,7 @@ public struct TimelineEntry: Record, Hashable, Sendable {
     field("NodeID", &nodeID)
     field("FormerNodeID", &formerNodeID)
     field("Scope", &scope, .hidden)
+    field("RebootPart", &rebootPart, .hidden)
   }
 
   /// The group of entries that share a part of the file: those of one kind about one job or node.

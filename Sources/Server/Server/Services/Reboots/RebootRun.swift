@@ -1,4 +1,5 @@
 import Base
+import Diagnostics
 import Wire
 import Workload
 
@@ -24,6 +25,8 @@ struct RebootRun: Record, Hashable, Sendable, OwnRow {
     var voters: [String] = []
     /// The latest start of a task before the reboot, by the host's own clock.
     var lastStart = WallTime(unixNanoseconds: 0)
+    /// When its turn began.
+    var beganAt = WallTime(unixNanoseconds: 0)
     /// When the run ended; only in `earlier`.
     var endedAt = WallTime(unixNanoseconds: 0)
 
@@ -35,6 +38,7 @@ struct RebootRun: Record, Hashable, Sendable, OwnRow {
       field("WasEligible", &wasEligible)
       field("Voters", &voters)
       field("LastStart", &lastStart)
+      field("BeganAt", &beganAt)
       field("EndedAt", &endedAt)
     }
   }
@@ -58,6 +62,8 @@ struct RebootRun: Record, Hashable, Sendable, OwnRow {
   var id = ""
   var status = Status.running
   var isForAll = false
+  /// Who has ordered the run; empty without ACLs.
+  var author = ""
   var timeout = Interval.minutes(15)
   var hosts: [Host] = []
   /// The hosts of recent runs, which are not rebooted again unasked.
@@ -78,6 +84,13 @@ struct RebootRun: Record, Hashable, Sendable, OwnRow {
   /// The argument with which the command continues this run.
   var target: String { isForAll ? "-all" : hosts.first?.name ?? "" }
 
+  /// What the timeline needs to know of a node that this run has told to reboot.
+  func reboot(of node: NodeID) -> TimelineScan.PlannedReboot? {
+    let host = hosts.first { $0.id == "\(node)" && $0.phase != .waiting && $0.phase != .moving }
+    guard let start = host?.beganAt, start.unixNanoseconds > 0 else { return nil }
+    return TimelineScan.PlannedReboot(from: start, until: updatedAt + timeout, author: author)
+  }
+
   mutating func end(as status: Status, _ text: String, at now: WallTime) {
     self.status = status
     self.text = text
@@ -92,6 +105,7 @@ struct RebootRun: Record, Hashable, Sendable, OwnRow {
     field("ID", &id)
     field("Status", &status)
     field("All", &isForAll)
+    field("Author", &author)
     field("Timeout", &timeout)
     field("Hosts", &hosts)
     field("Earlier", &earlier)

@@ -80,7 +80,9 @@ struct RebootService: Service {
       }
     }
     guard !plan.run.hosts.isEmpty else { throw RequestError.invalid(plan.notes.joined(separator: " ")) }
-    try Self.store(plan.run, for: caller, &core, &effects)
+    var run = plan.run
+    if !plan.continues { run.author = core.author(request.from).name }
+    try Self.store(run, for: caller, &core, &effects)
     if last?.status != .running { restartWaits(core) }
   }
 

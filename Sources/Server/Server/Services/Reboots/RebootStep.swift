@@ -41,7 +41,7 @@ struct RebootStep {
     } else if let turn = run.turn {
       continueTurn(turn)
     } else if let next = nextHost {
-      beginTurn(next)
+      beginTurn(next, at: now)
     } else {
       spread(at: now)
     }
@@ -82,13 +82,14 @@ struct RebootStep {
 
   // MARK: One host
 
-  private mutating func beginTurn(_ turn: Int) {
+  private mutating func beginTurn(_ turn: Int, at now: WallTime) {
     let name = run.hosts[turn].name
     guard let node = node(turn) else { return stop("\(name) is no longer a node of the cluster") }
     if let reason = RebootPlan.inability(of: node).map({ "\(name) \($0)" }) ?? servers.obstacle(toRebooting: node) {
       return wait("Waiting, because \(reason)", orStop: reason)
     }
     run.hosts[turn].phase = .moving
+    run.hosts[turn].beganAt = now
     run.hosts[turn].bootID = node.bootID
     run.hosts[turn].wasEligible = node.eligibility != Node.ineligible
     run.hosts[turn].voters = servers.on(node).filter(\.isVoter).map(\.name)

@@ -150,9 +150,7 @@ extension TimelineService {
     guard reading.awaited == 0 else { return }
     let foundedAt = (core.replica.state.cluster?.createTime ?? 0) / 1_000_000
     core.offLoop("timeline", in: .replies) { [reading, now = core.now.wall, state = core.replica.state] in
-      var timeline = reading.timeline(foundedAt: foundedAt, at: now)
-      timeline.removeEntries(ofFormerNamespacesIn: state)
-      return timeline.packed
+      reading.timeline(foundedAt: foundedAt, in: state, at: now).packed
     } then: { server, reply, effects in
       server.timeline.readings[caller] = nil
       server.core.respond(caller, &effects, encoded: reply)
@@ -161,7 +159,7 @@ extension TimelineService {
 }
 
 extension TimelineService.Reading {
-  func timeline(foundedAt: Int64, at now: WallTime) -> Timeline {
+  func timeline(foundedAt: Int64, in state: StateStore, at now: WallTime) -> Timeline {
     var failures = failures
     var parts: [TimelineExchange] = []
     for answer in answers.sorted(by: { $0.server < $1.server }) {
@@ -170,6 +168,7 @@ extension TimelineService.Reading {
         failures.append((answer.server, .failed, "its answer cannot be read"))
       }
     }
+    for position in parts.indices { parts[position].removeEntries(ofFormerNamespacesIn: state) }
     var timeline = Timeline(parts, to: query, foundedAt: foundedAt, now: now.unixMilliseconds)
     let showsServers = rights.allows(.read, on: .node) || rights.allows(.read, on: .agent)
     for failure in failures.sorted(by: { $0.server < $1.server }) {
@@ -189,7 +188,7 @@ extension TimelineService.Reading {
   }
 }
 
-extension Timeline {
+extension TimelineExchange {
   /// The deletion of a namespace purges its jobs, and those entries are made a moment later.
   private static let purgeMilliseconds: Int64 = 2000
 

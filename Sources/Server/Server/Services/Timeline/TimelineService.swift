@@ -266,7 +266,11 @@ extension TimelineScan {
       scan.add(versions: state.versions(of: key)) { state.submission(of: key, version: $0)?.source }
     }
     for id in deployments.sorted() { state.deployment(id).map { scan.add($0) } }
-    for id in nodes.sorted() { state.node(id).map { scan.add($0) { state.allocations(on: id) } } }
+    // The overview reports a record that cannot be read. Its reboots then count as unplanned.
+    let run = nodes.isEmpty ? nil : try? OwnTables.reboot.row(in: state)
+    for id in nodes.sorted() {
+      state.node(id).map { scan.add($0, planned: run?.reboot(of: id)) { state.allocations(on: id) } }
+    }
     return scan
   }
 }
