@@ -64,7 +64,7 @@ struct JobDiagnostics {
       diagnostic.group = name
       diagnostic.since = evaluation.createTime.unixMilliseconds
       diagnostic.cause = (metric.cause.isEmpty ? Self.cause(from: metric) : metric.cause).asSentence
-      diagnostic.remedy = remedy(forOversized: name, metric) ?? sentences(Self.remedy(for: metric), outlook)
+      diagnostic.remedy = remedy(forOversized: name, metric) ?? sentences(remedy(for: metric), outlook)
       diagnostic.actions = [diagnostic.edit]
       if let node = nodes.unavailable(named: metric.unavailableNode) { _ = suggestReactivation(node, in: &diagnostic) }
       setVolumeCause(in: &diagnostic, use: group?.volumeUse)
@@ -115,16 +115,25 @@ struct JobDiagnostics {
     let cpu = tasks.reduce(Int64(0)) { $0 &+ Int64($1.resources.cpu) }
     guard memory > largest.memoryMB || cpu > largest.cpu else { return nil }
     let limit = memory > largest.memoryMB ? "\(largest.memoryMB) MB of memory" : "\(largest.cpu) MHz"
-    return "No node has more than \(limit), even when it is empty. Ask for less, or add a larger node."
+    let resource = [memory > largest.memoryMB ? "memory" : "cpu"]
+    return "No node has more than \(limit), even when it is empty. \(askForLess(of: resource)), or add a larger node."
   }
 
-  private static func remedy(for metric: PlacementMetric) -> String {
+  /// A Compose application has keys of its own for what a service reserves.
+  private func askForLess(of resources: [String]) -> String {
+    let keys = resources.compactMap { ["memory": "mem_reservation", "cpu": "cpus"][$0] }
+    return job.isCompose && !keys.isEmpty ? "Lower \(listed(keys)) in the Compose file" : "Ask for less \(listed(resources))"
+  }
+
+  private func remedy(for metric: PlacementMetric) -> String {
     let exhausted = metric.dimensionExhausted.names
     let amounts = ["memory", "cpu", "disk", "cores"].filter(exhausted.contains)
     return if !amounts.isEmpty {
-      "Ask for less \(listed(amounts)), stop other jobs, or add a node."
+      "\(askForLess(of: amounts)), stop other jobs, or add a node."
     } else if metric.lacksPorts {
-      "Use another port or a dynamic one, lower the count, or add a node."
+      job.isCompose
+        ? "Change ports or lower deploy.replicas in the Compose file, or add a node."
+        : "Use another port or a dynamic one, lower the count, or add a node."
     } else if metric.lacksDevices {
       "A device serves one task at a time. Stop the job that holds it, do without canaries, or add a device."
     } else if metric.nodesEvaluated == 0 {
@@ -362,7 +371,8 @@ struct JobDiagnostics {
     diagnostic.cause = sentences(
       "On \(allocation.nodeName), the check \(check.asClause).",
       isCanary ? "It is a canary of version \(observed.version)." : "")
-    diagnostic.remedy = "Read the check's output and the logs, and correct the job or what it depends on."
+    let setting = job.isCompose ? "the program, healthcheck in the Compose file," : "the job"
+    diagnostic.remedy = "Read the check's output and the logs, and correct \(setting) or what it depends on."
     let id = diagnostic.allocationID.shortID
     let task = allocation.group.flatMap { Self.task(behind: allocation.failingChecks.first?.service, in: $0) } ?? ""
     diagnostic.task = task

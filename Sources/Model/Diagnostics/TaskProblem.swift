@@ -347,12 +347,31 @@ final class TaskProblem {
   }
 
   /// For a Compose application, it names the keys of that file.
-  func remedy(in job: JobOutline) -> String {
+  func remedy(in job: JobOutline) -> String { (job.isCompose ? composeRemedy : nil) ?? jobRemedy }
+
+  /// Nil where the remedy names no setting.
+  private var composeRemedy: String? {
+    let place = "of \(task) in the Compose file"
+    return switch problem {
+    case .exit(let event) where event.details["host_memory"] != nil:
+      "Set mem_reservation of that host's services to what they use, give them a mem_limit, or add memory to the host."
+    case .exit(let event) where event.details["oom_killed"] == "true":
+      "Raise mem_limit \(place) and deploy it, or make it use less."
+    case .exit(let event) where event.isHostFault: nil
+    case .exit(let event) where event.details["exit_code"] == "0":
+      "Keep the command \(place) in the foreground. If it is meant to end, name it in another service's depends_on, "
+        + "with the condition service_completed_successfully."
+    case .exit, .killed: "Read its logs. Correct the program, or command or environment \(place), and deploy it."
+    case .cannotStart(_, .image):
+      "Check image and command \(place), and that the host reaches the registry and is logged in there."
+    case .cannotStart(_, .driver):
+      "Check command, entrypoint, user and volumes \(place). They must exist in its image or on the host, and be allowed."
+    default: nil
+    }
+  }
+
+  private var jobRemedy: String {
     switch problem {
-    case .exit(let event) where event.details["host_memory"] != nil && job.isCompose:
-      "Set mem_reservation of that node's services to what they use, give them a mem_limit, or add memory to the host."
-    case .exit(let event) where event.details["oom_killed"] == "true" && job.isCompose:
-      "Raise mem_limit of \(task) in the Compose file and deploy it, or make it use less."
     case .exit(let event) where event.details["host_memory"] != nil:
       "Set the memory of that node's tasks to what they use, lower their memory_max, or add memory to the host."
     case .exit(let event) where event.details["oom_killed"] == "true": "Raise its memory, or make it use less."

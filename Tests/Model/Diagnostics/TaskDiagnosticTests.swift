@@ -294,4 +294,15 @@ import Workload
     #expect(scene.diagnostic.cause.hasSuffix("The kernel has killed one of its processes."))
     #expect(scene.diagnostic.remedy.hasPrefix(remedy))
   }
+
+  @Test(arguments: [(0, "depends_on"), (3, "command or environment of")])
+  func `the remedy for a Compose service names keys of its file`(code: Int, key: String) throws {
+    var scene = scene
+    var source = JobSource()
+    (source.format, source.variables) = ("json", "# commit 1a2b\n")
+    scene.source = source
+    try scene.job("shop")
+    scene.allocation(.running, restarts: 1, [.started(9), .exited(8, code), .restarting(8), .started(1)])
+    #expect(scene.diagnostic.remedy.contains(key) && scene.diagnostic.remedy.contains("in the Compose file"))
+  }
 }
