@@ -160,7 +160,7 @@ public struct DiagnosticScan {
     overview.notes = HostFlaw.notes(on: nodes.map(\.node)) + NetworkObservations.notes(on: nodes.map(\.node))
     overview.nodes = nodes.prefix(Overview.rowsMax).map { hosts.annotating($0.row) }
     if max(topLevel.count, nodes.count) > Overview.rowsMax {
-      overview.limits = "Only the first \(Overview.rowsMax) jobs and nodes are listed; the diagnostics cover all."
+      overview.limits = "Only the first \(Overview.rowsMax) jobs and hosts are listed; the diagnostics cover all."
     }
     overview.changedAt = all.map { $0.changedAt.unixMilliseconds }.max() ?? 0
     overview.set(cluster)
@@ -219,7 +219,7 @@ public struct DiagnosticScan {
     else { return original }
     var diagnostic = original
     diagnostic.cause = sentences(original.cause, cause)
-    diagnostic.remedy = "Repair the network between these nodes first; the job may need no change."
+    diagnostic.remedy = "Repair the network between these hosts first; the job may need no change."
     diagnostic.actions.removeAll { $0.kind == .edit || $0.kind == .revert }
     return diagnostic
   }

@@ -54,7 +54,7 @@ struct JobDiagnostics {
     guard let (evaluation, groups) = observed.unplaced else { return [] }
     let byName = Dictionary(observed.groups.map { ($0.name, $0) }) { first, _ in first }
     let isSkipped = !job.parentID.isEmpty && !observed.awaitsPlacement
-    let outlook = isSkipped ? "This run does not wait for such a node." : "It is placed as soon as it fits."
+    let outlook = isSkipped ? "This run does not wait for such a host." : "It is placed as soon as it fits."
     return groups.map { name, metric in
       let group = byName[name]
       let missing = metric.unplacedCount(of: job.type)
@@ -75,10 +75,10 @@ struct JobDiagnostics {
   /// The scheduler records no failure for a system job that has lost its last node, or whose instance was stopped.
   private var systemJobWithoutInstances: Diagnostic? {
     guard let since = observed.withoutInstancesSince else { return nil }
-    var diagnostic = observed.diagnostic(.unplaced, .error, "It runs on no node.")
+    var diagnostic = observed.diagnostic(.unplaced, .error, "It runs on no host.")
     diagnostic.since = since.unixMilliseconds
-    diagnostic.cause = "No eligible node matches the job, or its instances were stopped manually."
-    diagnostic.remedy = "Retry to place the job, or to see why no node matches."
+    diagnostic.cause = "No eligible host matches the job, or its instances were stopped manually."
+    diagnostic.remedy = "Retry to place the job, or to see why no host matches."
     let retry = Diagnostic.Action(.reschedule, "Retry", diagnostic.command("job eval -force-reschedule", job.key.id))
     diagnostic.actions = [retry, diagnostic.edit]
     return diagnostic
@@ -90,7 +90,7 @@ struct JobDiagnostics {
     if job.type.runsEverywhere {
       let subject = ofGroup.isEmpty ? "It" : "Group \(group)"
       return subject
-        + (missing < wanted ? " cannot be placed on \(missing) of \(wanted) nodes." : " cannot be placed on any node.")
+        + (missing < wanted ? " cannot be placed on \(missing) of \(wanted) hosts." : " cannot be placed on any host.")
     }
     if areAdded { return "\(counted(missing, "new instance"))\(ofGroup) cannot be placed." }
     if missing < wanted { return "\(missing) of \(wanted) instances\(ofGroup) cannot be placed." }
@@ -100,9 +100,9 @@ struct JobDiagnostics {
 
   /// The fallback for a failure recorded by Nomad's scheduler, which gives counts of nodes but no `cause`.
   private static func cause(from metric: PlacementMetric) -> String {
-    guard metric.nodesEvaluated > 0 else { return "no node of its datacenters and node pool is ready" }
-    let exhausted = metric.dimensionExhausted.map { "\($0.name) is exhausted on \(counted($0.value, "node"))" }
-    let filtered = metric.constraintFiltered.map { "\"\($0.name)\" rules out \(counted($0.value, "node"))" }
+    guard metric.nodesEvaluated > 0 else { return "no host of its datacenters and node pool is ready" }
+    let exhausted = metric.dimensionExhausted.map { "\($0.name) is exhausted on \(counted($0.value, "host"))" }
+    let filtered = metric.constraintFiltered.map { "\"\($0.name)\" rules out \(counted($0.value, "host"))" }
     return (exhausted + filtered).joined(separator: "; ")
   }
 
@@ -116,30 +116,30 @@ struct JobDiagnostics {
     guard memory > largest.memoryMB || cpu > largest.cpu else { return nil }
     let limit = memory > largest.memoryMB ? "\(largest.memoryMB) MB of memory" : "\(largest.cpu) MHz"
     let resource = [memory > largest.memoryMB ? "memory" : "cpu"]
-    return "No node has more than \(limit), even when it is empty. \(askForLess(of: resource)), or add a larger node."
+    return "No host has more than \(limit), even when it is empty. \(askForLess(of: resource)), or add a larger host."
   }
 
   /// A Compose application has keys of its own for what a service reserves.
   private func askForLess(of resources: [String]) -> String {
     let keys = resources.compactMap { ["memory": "mem_reservation", "cpu": "cpus"][$0] }
-    return job.isCompose && !keys.isEmpty ? "Lower \(listed(keys)) in the Compose file" : "Ask for less \(listed(resources))"
+    return job.isCompose && !keys.isEmpty ? "Set a lower \(listed(keys)) in the Compose file" : "Ask for less \(listed(resources))"
   }
 
   private func remedy(for metric: PlacementMetric) -> String {
     let exhausted = metric.dimensionExhausted.names
     let amounts = ["memory", "cpu", "disk", "cores"].filter(exhausted.contains)
     return if !amounts.isEmpty {
-      "\(askForLess(of: amounts)), stop other jobs, or add a node."
+      "\(askForLess(of: amounts)), stop other jobs, or add a host."
     } else if metric.lacksPorts {
       job.isCompose
-        ? "Change ports or lower deploy.replicas in the Compose file, or add a node."
-        : "Use another port or a dynamic one, lower the count, or add a node."
+        ? "Change ports or lower deploy.replicas in the Compose file, or add a host."
+        : "Use another port or a dynamic one, lower the count, or add a host."
     } else if metric.lacksDevices {
       "A device serves one task at a time. Stop the job that holds it, do without canaries, or add a device."
     } else if metric.nodesEvaluated == 0 {
-      "Bring up a node that is eligible for the job, or change the job's datacenters or node pool."
+      "Bring up a host that is eligible for the job, or change the job's datacenters or node pool."
     } else {
-      "Change what the job asks for, or provide a node that has it."
+      "Change what the job asks for, or provide a host that has it."
     }
   }
 
@@ -200,11 +200,11 @@ struct JobDiagnostics {
     diagnostic.cause = sentences(taskProblem.detail, history(of: taskProblem), extent)
     if let driver = unhealthyDriver(behind: taskProblem) {
       // The driver is the real cause, so the history of restarts is left out.
-      diagnostic.cause = sentences("The driver \(driver) is not healthy on that node.", extent)
+      diagnostic.cause = sentences("The driver \(driver) is not healthy on that host.", extent)
       diagnostic.remedy = NodeObservations.remedy(forDriver: driver)
     }
     if let volume = missingVolume(of: taskProblem.allocation) {
-      diagnostic.cause = sentences("Its volume \(volume) is unavailable on that node.", extent)
+      diagnostic.cause = sentences("Its volume \(volume) is unavailable on that host.", extent)
       diagnostic.remedy = "Bring the volume back. For a dynamic one, see 'cannot restore a volume' in the agent's log."
     }
     switch taskProblem.phase {
@@ -254,9 +254,9 @@ struct JobDiagnostics {
     var diagnostic = observed.diagnostic(.instancesUnknown, group.running > 0 ? .warning : .error, summary)
     diagnostic.setAllocation(allocation)
     diagnostic.since = allocation.modifyTime.unixMilliseconds
-    diagnostic.cause = "The node \(allocation.nodeName) is disconnected, and the group's disconnect block waits for it."
+    diagnostic.cause = "The host \(allocation.nodeName) is disconnected, and the group's disconnect block waits for it."
     let stop = diagnostic.command("alloc stop", diagnostic.allocationID.shortID)
-    diagnostic.remedy = "Bring the node back. If it is off for good, give the instance up: \(stop)"
+    diagnostic.remedy = "Bring the host back. If it is off for good, give the instance up: \(stop)"
     return diagnostic
   }
 
@@ -269,7 +269,7 @@ struct JobDiagnostics {
       "Correct the name, or create the missing data and let the job read it. If it may be absent, say so in the "
       + "template with 'else', 'or' or 'nomadVarExists'."
     if TemplateGap.renderingError.subject(in: problem) != nil {
-      diagnostic.cause = "The task keeps the template's last output, but a new allocation would fail."
+      diagnostic.cause = "The task keeps the template's last output, but a new instance would fail."
       diagnostic.remedy = "Correct the value that has changed, or the template."
     }
     let service = TemplateGap.serviceWithoutInstance.subject(in: problem)?.filter { character in character != "\"" }
@@ -318,7 +318,7 @@ struct JobDiagnostics {
     diagnostic.deploymentID = allocation.deploymentID?.description ?? ""
     diagnostic.since = allocation.modifyTime.unixMilliseconds
     diagnostic.cause = "On \(allocation.nodeName), \(taskProblem.asClause)."
-    diagnostic.remedy = "Correct the service or its check, or look at the Consul agent on that node and at its token."
+    diagnostic.remedy = "Correct the service or its check, or look at the Consul agent on that host and at its token."
     let events = Diagnostic.Action(
       .allocation, "Events", diagnostic.command("alloc status", diagnostic.allocationID.shortID))
     diagnostic.actions = [events, diagnostic.edit]
@@ -331,7 +331,7 @@ struct JobDiagnostics {
     diagnostic.setAllocation(allocation)
     diagnostic.since = allocation.modifyTime.unixMilliseconds
     diagnostic.cause = "Somebody has paused it through its engine, so it does no work and answers no request."
-    diagnostic.remedy = "Resume it with 'docker unpause' or 'podman unpause' on that node."
+    diagnostic.remedy = "Resume it with 'docker unpause' or 'podman unpause' on that host."
     let events = diagnostic.command("alloc status", diagnostic.allocationID.shortID)
     diagnostic.actions = [Diagnostic.Action(.allocation, "Events", events)]
     return diagnostic

@@ -55,7 +55,7 @@ struct NetworkObservations {
     for (paths, predicate) in [(narrow, "lose large packets between them"), (closed, "cannot reach each other")] {
       for (own, peers) in paths {
         guard let peer = peers.min() else { continue }
-        found[nodes[own].idAsRegistered] = "The nodes \(nodes[own].name) and \(nodes[peer].name) \(predicate)."
+        found[nodes[own].idAsRegistered] = "The hosts \(nodes[own].name) and \(nodes[peer].name) \(predicate)."
       }
     }
     return found
@@ -95,7 +95,7 @@ struct NetworkObservations {
       return nil
     }
     diagnostic.nodeID = node.idAsRegistered
-    diagnostic.actions = [Diagnostic.Action(.node, "Node", "nomad node status -verbose \(diagnostic.nodeID.shortID)")]
+    diagnostic.actions = [Diagnostic.Action(.node, "Host", "nomad node status -verbose \(diagnostic.nodeID.shortID)")]
     return diagnostic
   }
 

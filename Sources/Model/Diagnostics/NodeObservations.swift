@@ -103,7 +103,7 @@ struct NodeObservations {
   /// The diagnostics on all nodes of a region, which are sorted by name.
   static func diagnostics(on nodes: [NodeObservations], merging: Bool = true) -> [Diagnostic] {
     guard !nodes.isEmpty else {
-      var diagnostic = Diagnostic(.noNodes, .warning, "Cluster", "There is no node yet, so no job can run.")
+      var diagnostic = Diagnostic(.noNodes, .warning, "Cluster", "There is no host yet, so no job can run.")
       diagnostic.remedy =
         "Start an agent as a client. In a cluster that 'nomadd init' made, 'nomadd join-token client' prints the "
         + "command."
@@ -125,7 +125,7 @@ struct NodeObservations {
       let ofKind = all.filter { $0.kind == kind }
       guard merging, ofKind.count > unmergedMax else { return ofKind }
       let severity = ofKind.map(\.severity).min { $0.rank < $1.rank } ?? .warning
-      var diagnostic = Diagnostic(kind, severity, "Nodes", "\(ofKind.count) of \(nodes.count) nodes \(predicate).")
+      var diagnostic = Diagnostic(kind, severity, "Hosts", "\(ofKind.count) of \(nodes.count) hosts \(predicate).")
       diagnostic.cause = "They are \(listed(ofKind.map(\.subject)))."
       diagnostic.since = ofKind.map(\.since).min() ?? 0
       if kind == .nodeAwaited {
@@ -135,7 +135,7 @@ struct NodeObservations {
       } else if [.driverUnhealthy, .diskFull, .memoryFull, .networkBroken].contains(kind) {
         diagnostic.remedy = ofKind[0].remedy
       }
-      diagnostic.actions = [Diagnostic.Action(.node, "Nodes", "nomad node status")]
+      diagnostic.actions = [Diagnostic.Action(.node, "Hosts", "nomad node status")]
       return [diagnostic]
     }
   }
@@ -147,7 +147,7 @@ struct NodeObservations {
     return ([driverDiagnostic].compactMap(\.self) + pressure).map { original in
       var diagnostic = original
       diagnostic.nodeID = row.id
-      diagnostic.actions = [Diagnostic.Action(.node, "Node", "nomad node status -verbose \(row.id.shortID)")]
+      diagnostic.actions = [Diagnostic.Action(.node, "Host", "nomad node status -verbose \(row.id.shortID)")]
       return diagnostic
     }
   }
@@ -194,7 +194,7 @@ struct NodeObservations {
       let isDown = row.status == Node.down
       // A node that was drained first was most likely switched off on purpose.
       let severity: Diagnostic.Severity = lostOrUnknownCount > 0 ? .error : isDrained ? .notice : .warning
-      diagnostic = Diagnostic(.nodeDown, severity, row.name, isDown ? "The node is down." : "The node is disconnected.")
+      diagnostic = Diagnostic(.nodeDown, severity, row.name, isDown ? "The host is down." : "The host is disconnected.")
       let instancesWere = "\(counted(lostOrUnknownCount, "instance")) \(lostOrUnknownCount == 1 ? "was" : "were")"
       diagnostic.cause = sentences(
         "Its agent has stopped sending heartbeats.",
@@ -204,20 +204,20 @@ struct NodeObservations {
       diagnostic.since = Interval.seconds(max(0, node.statusUpdatedAt)).nanoseconds / 1_000_000
     } else if row.isUnresponsive {
       // The kind is `nodeDown` already, so that the alert is not reported as resolved when the node goes down.
-      diagnostic = Diagnostic(.nodeDown, .warning, row.name, "The node does not answer.")
+      diagnostic = Diagnostic(.nodeDown, .warning, row.name, "The host does not answer.")
       diagnostic.cause =
         "\(counted(row.allocations, "instance")) on it may be out of reach. It counts as down when its heartbeat "
         + "expires."
       diagnostic.remedy = restartAdvice
       diagnostic.since = node.unresponsiveSince?.unixMilliseconds ?? 0
     } else if isMissingAfterRestore {
-      diagnostic = Diagnostic(.nodeAwaited, .warning, row.name, "The node has not found the restored cluster.")
+      diagnostic = Diagnostic(.nodeAwaited, .warning, row.name, "The host has not found the restored cluster.")
       diagnostic.cause = "It gets no new work, and its instances count as lost if it stays away."
       diagnostic.remedy =
         "Run 'nomadd join' on the host at \(row.address), with a token from 'nomadd join-token client'. If the "
-        + "host is gone, drain the node with -force."
+        + "host is gone, drain it with -force."
     } else if row.isDraining {
-      diagnostic = Diagnostic(.nodeDraining, .notice, row.name, "The node is draining.")
+      diagnostic = Diagnostic(.nodeDraining, .notice, row.name, "The host is draining.")
       diagnostic.cause = "\(counted(row.allocations, "instance")) \(row.allocations == 1 ? "is" : "are") still on it."
       diagnostic.remedy =
         "Wait for the instances to migrate, or stop the drain. If the rest of its group is unhealthy, an instance "
@@ -228,7 +228,7 @@ struct NodeObservations {
       }
       diagnostic.actions = [Diagnostic.Action(.stopDrain, "Stop drain", "nomad node drain -disable \(id)")]
     } else if !row.isEligible {
-      diagnostic = Diagnostic(.nodeIneligible, .notice, row.name, "The node takes no new work.")
+      diagnostic = Diagnostic(.nodeIneligible, .notice, row.name, "The host takes no new work.")
       diagnostic.cause = isDrained ? "It has been drained." : "It is marked as ineligible."
       diagnostic.remedy = "Make it eligible when it is ready for work again."
       diagnostic.actions = [Diagnostic.Action(.enable, "Make eligible", "nomad node eligibility -enable \(id)")]
@@ -236,7 +236,7 @@ struct NodeObservations {
       return nil
     }
     diagnostic.nodeID = row.id
-    diagnostic.actions.append(Diagnostic.Action(.node, "Node", "nomad node status \(id)"))
+    diagnostic.actions.append(Diagnostic.Action(.node, "Host", "nomad node status \(id)"))
     return diagnostic
   }
 }

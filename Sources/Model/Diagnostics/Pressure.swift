@@ -109,14 +109,14 @@ public struct Pressure: Hashable, Sendable {
       diagnostic.remedy = remedy
       found.append(diagnostic)
     }
-    if levels[.writes] != nil { addReadOnly("The node's disk", effect: "Tasks can neither write nor start.") }
+    if levels[.writes] != nil { addReadOnly("The host's disk", effect: "Tasks can neither write nor start.") }
     if let readOnlyVolume { addReadOnly("The volume \(readOnlyVolume)", effect: "Tasks cannot write to it.") }
     let lacksInodes = levels[.disk] == nil || (levels[.disk] == .high && levels[.inodes] == .full)
     let diskRemedy =
       "Delete files or unused images there, or enlarge the disk. 'nomad system gc' removes the directories of "
-      + "allocations that have ended."
-    addFull(lacksInodes ? .inodes : .disk, "The node's disk", remedy: diskRemedy) {
-      "The file system with its allocations has used \($0) of its \(lacksInodes ? "inodes" : "space"). "
+      + "instances that have ended."
+    addFull(lacksInodes ? .inodes : .disk, "The host's disk", remedy: diskRemedy) {
+      "The file system with its instances has used \($0) of its \(lacksInodes ? "inodes" : "space"). "
         + "On a full disk tasks can neither write nor start."
     }
     let volumeRemedy = "Delete files there, or enlarge that file system. 'nomad volume grow' raises a capacity."
@@ -132,10 +132,10 @@ public struct Pressure: Hashable, Sendable {
     // These are often the same file system, so only the first of the most severe diagnostics is kept.
     if let mostSevere = found.min(by: { $0.severity.rank < $1.severity.rank }) { found = [mostSevere] }
     if levels[.memory] != nil {
-      var diagnostic = Diagnostic(.memoryFull, .warning, name, "The node's memory is nearly full.")
+      var diagnostic = Diagnostic(.memoryFull, .warning, name, "The host's memory is nearly full.")
       diagnostic.cause = "90 % or more is in use. When it runs out, the kernel kills processes."
       diagnostic.remedy =
-        "Move jobs to other nodes or add memory. If programs outside the cluster use it, set client.reserved.memory."
+        "Move jobs to other hosts or add memory. If programs outside the cluster use it, set client.reserved.memory."
       found.append(diagnostic)
     }
     return found

@@ -318,7 +318,7 @@ final class TaskProblem {
     case .killed(let text), .cannotStart(let text, _): return text.withoutEngineNoise.asSentence
     case .prestartUnfinished: return "It is a prestart task, so the main tasks wait for it."
     case .stoppedByDeadline(let isExpired):
-      return isExpired ? "It has exceeded its max_run_duration." : "The drain of its node has reached its deadline."
+      return isExpired ? "It has exceeded its max_run_duration." : "The drain of its host has reached its deadline."
     case .template(let text, nil): return "Missing: \(text.asClause)."
     case .template(_, let need?):
       let place = need.namespace == allocation.jobKey.namespace ? "" : " of the namespace \(need.namespace.asClause)"
@@ -328,7 +328,7 @@ final class TaskProblem {
       case .deniedList: return "It may not list the variables at \(need.path.asClause.quoted)\(place)."
       }
     case .waiting(let text):
-      return text.isEmpty ? "Its node has not reported on it." : "Its last event: \(text.asClause)."
+      return text.isEmpty ? "Its host has not reported on it." : "Its last event: \(text.asClause)."
     case .exit(let event) where event.details["host_memory"] != nil:
       return "The host has run out of memory. The task had not reached its own limit."
     case .exit(let event) where event.details["oom_killed"] == "true":
@@ -373,7 +373,7 @@ final class TaskProblem {
   private var jobRemedy: String {
     switch problem {
     case .exit(let event) where event.details["host_memory"] != nil:
-      "Set the memory of that node's tasks to what they use, lower their memory_max, or add memory to the host."
+      "Set the memory of that host's tasks to what they use, lower their memory_max, or add memory to the host."
     case .exit(let event) where event.details["oom_killed"] == "true": "Raise its memory, or make it use less."
     case .exit(let event) where event.isHostFault:
       "The job needs no change. If nobody has restarted Docker, read 'journalctl -u docker' on that host."
@@ -382,12 +382,12 @@ final class TaskProblem {
       "Keep its program in the foreground, or make the job's type batch."
     case .exit, .killed: "Read its logs, and correct the job or what it depends on."
     case .cannotStart(_, .validation): "Correct that setting of the task, and run the job again."
-    case .cannotStart(_, .artifact): "Check the artifact's source and checksum, and that the node reaches the source."
+    case .cannotStart(_, .artifact): "Check the artifact's source and checksum, and that the host reaches the source."
     case .cannotStart(_, .image):
-      "Check the image's name, tag and command, and that the node reaches its registry. A private image needs an "
+      "Check the image's name, tag and command, and that the host reaches its registry. A private image needs an "
         + "auth block. One that you have built needs 'nomad deploy', or 'nomad image push' and then 'nomad job run'."
     case .cannotStart(_, .driver):
-      "Check the task's config: its command, user and mounts must exist in its image or on the node, and be allowed."
+      "Check the task's config: its command, user and mounts must exist in its image or on the host, and be allowed."
     case .cannotStart(_, .preparation):
       "The task's program has not run yet. Check the template, volume, network or secret that the message names."
     case .template(_, let need?): "The task starts by itself once it has its data. " + remedy(for: need)
@@ -397,7 +397,7 @@ final class TaskProblem {
     case .prestartUnfinished: "Read its logs to see what it waits for."
     case .stoppedByDeadline(isExpired: true): "Read its logs to see where it hung, or raise max_run_duration."
     case .stoppedByDeadline: "Run it again. A drain with a longer -deadline lets such work finish."
-    case .waiting: "Look at its events, and at the agent's log on that node."
+    case .waiting: "Look at its events, and at the agent's log on that host."
     }
   }
 

@@ -352,7 +352,7 @@ def nowhere(server):
     successor = wait("the replacement", lambda: {each["ID"] for each in running(server, "agent")} - {allocation["ID"]})
     server.ask(f"node/{node}/eligibility", {"NodeID": node, "Eligibility": "ineligible"})
     server.ask(f"allocation/{successor.pop()}/stop", {})
-    says(server, "agent", "It runs on no node.")
+    says(server, "agent", "It runs on no host.")
     server.ask(f"node/{node}/eligibility", {"NodeID": node, "Eligibility": "eligible"})
     is_green(server, "agent")
     server.ask("job/agent?purge=true", method="DELETE")
@@ -414,7 +414,7 @@ def silent_node(server):
     def hang():
         node.process.send_signal(signal.SIGSTOP)
         try:
-            eventually(lambda: expect_in(said(server, "two"), "The node does not answer."), 15)
+            eventually(lambda: expect_in(said(server, "two"), "The host does not answer."), 15)
         finally:
             node.process.send_signal(signal.SIGCONT)
 
@@ -517,7 +517,7 @@ def full_volume(server):
     eventually(lambda: expect("volume" in said(server, "three"), False), 60)
     wait("its end", lambda: server.ask("job/pg")["Status"] == "dead")
     sandbox.shell(f"mount -o remount,ro {node.data}/alloc")
-    says(server, "three", "The node's disk is read-only.")
+    says(server, "three", "The host's disk is read-only.")
     node.kill()
 
 
@@ -536,7 +536,7 @@ def full_disk(server):
     ballast = server.data / "alloc/ballast"
     with open(ballast, "wb") as file:
         os.posix_fallocate(file.fileno(), 0, int(space.f_bavail * space.f_frsize * 0.93))
-    says(server, "one", "The node's disk is nearly full.")
+    says(server, "one", "The host's disk is nearly full.")
     ballast.unlink()
     eventually(lambda: expect("disk" in said(server, "one"), False), 60)
 
@@ -561,7 +561,7 @@ def stopped_engine(server):
     expect(len(running(server, "cache")), 1)
     os.kill(process, 9)
     eventually(lambda: expect(running(server, "cache"), []), 60)
-    says(server, "cache", "The driver docker is not healthy on that node.")
+    says(server, "cache", "The driver docker is not healthy on that host.")
     server.engine.start()
     eventually(lambda: expect("driver" in said(server, "one"), False), 60)
     wait("the next container", lambda: running(server, "cache"), 120)

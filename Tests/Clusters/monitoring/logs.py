@@ -90,13 +90,13 @@ def test_logs(options):
     expect(search("job=web&namespace=*") in (400, 403), True)
 
     second.kill()
-    expect_in(nomad("job", "logs", "-grep=PANIC", "web", status=1), "PANIC again", "Warning: Node second")
+    expect_in(nomad("job", "logs", "-grep=PANIC", "web", status=1), "PANIC again", "Warning: Host second")
     # Only the timeline remembers the node now, also for a job that has left no trace there.
     lost = next(each["ID"] for each in first.ask("nodes") if each["Name"] == "second")
     first.ask(f"node/{lost}/purge", method="PUT")
     run(first, job_file("quiet", group=ON % "first"))
     for job in ("web", "quiet"):
-        eventually(lambda: expect_in(nomad("job", "logs", "-all", job), "Node second has left the cluster"))
+        eventually(lambda: expect_in(nomad("job", "logs", "-all", job), "Host second has left the cluster"))
     expect_in(nomad("job", "logs", "mistyped", status=1), "No job")
     expect_in(nomad("timeline", "-node=second", status=1), "No node(s) with name")
 

@@ -26,7 +26,7 @@ def lose(machines, is_leader):
     witness, other = (each for each in machines if each is not victim)
     with frozen(victim):
         began = time.monotonic()
-        says(witness, victim.name, "The node does not answer.")
+        says(witness, victim.name, "The host does not answer.")
         passed(f"The node of a lost {'leader' if is_leader else 'follower'} is named",
                f"({time.monotonic() - began:.1f} s)")
         eventually(lambda: expect(in_dns("web", witness.address), 2), 20)

@@ -87,14 +87,14 @@ def verdicts(options):
     viewer.says("1 of 3 servers is here")
     for server in cluster.servers[1:]:
         server.start()
-    viewer.says("There is no node yet")
+    viewer.says("There is no host yet")
     cluster.start_clients()
     cluster.fill()
     remote = Viewer(client)
     sentences = [
         "worker: Task main exits with code 3 on", "fatal: QUEUE_URL is not set", "backup: The last 2 runs failed.",
         "pg_dump: could not connect", "database: The instance cannot be placed. Needs 16384 MB of memory, the emptiest",
-        "api: The canary of version 1 is healthy", "pi: The node is down."]
+        "api: The canary of version 1 is healthy", "pi: The host is down."]
     for each in (viewer, remote):
         each.says(*sentences)
         each.until(lambda viewer: sum(node["Used"] is not None for node in viewer.rows["Nodes"].values()) == 3)

@@ -104,7 +104,7 @@ def test_timeline(options):
     site.says(f"timeline -node={name}", f"{name} was rebooted", "Interrupted: shop.")
     site.says("job timeline shop", f"shop was interrupted by a reboot of {name}")
     site.ask(f"node/{site.node_id(name)}/drain", {"DrainSpec": {"Deadline": 60 * 10**9}})
-    site.says("job timeline shop", f"moved from {name} to {other.name}", "Its node was drained.")
+    site.says("job timeline shop", f"moved from {name} to {other.name}", "Its host was drained.")
 
     # A problem begins under one leader, and ends under the next.
     site.release(job_file("huge", SERVES, memory=99999), anna)

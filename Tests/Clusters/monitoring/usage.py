@@ -118,7 +118,7 @@ def test_usage(options):
     stop(birch)
     (birch.data / "client/usage.db").write_bytes(b"damaged" * 1000)
     eventually(lambda: expect([each["NodeName"] for each in ash.ask("usage/job/leak")["Omissions"]], ["birch"]))
-    expect_in(ash.run(options.cli, ["node", "usage", "birch"], status=1), "Warning: Node birch")
+    expect_in(ash.run(options.cli, ["node", "usage", "birch"], status=1), "Warning: Host birch")
     birch.start()
     eventually(lambda: expect(ash.ask("usage/job/leak?since=7d")["Omissions"], []), 120)
     expect((total(ash, "leak", "7d")["MemoryPeak"], birch.log.read_text().count("is damaged")), (32 * MB, 1))

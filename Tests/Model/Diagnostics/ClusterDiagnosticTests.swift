@@ -98,7 +98,7 @@ import Workload
     scene.allocation(.lost)
     #expect(
       scene.said == [
-        "error pi2: The node is down. Its agent has stopped sending heartbeats. 1 instance was lost with it."
+        "error pi2: The host is down. Its agent has stopped sending heartbeats. 1 instance was lost with it."
       ])
     #expect(scene.diagnostic.remedy.contains("10.0.0.2"))
     try scene.node("pi2") { $0.httpAddress = "10.0.0.2:4646" }
@@ -112,8 +112,8 @@ import Workload
     scene.allocation(.running)
     #expect(
       scene.said == [
-        "notice pi2: The node is draining. 1 instance is still on it.",
-        "notice pi3: The node takes no new work. It is marked as ineligible.",
+        "notice pi2: The host is draining. 1 instance is still on it.",
+        "notice pi3: The host takes no new work. It is marked as ineligible.",
       ])
     #expect(
       scene.overview().diagnostics.map(\.commands[0]) == [

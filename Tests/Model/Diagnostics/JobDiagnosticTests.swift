@@ -45,7 +45,7 @@ import Workload
         "error api: None of the 2 instances can be placed. Needs 4096 MB of memory, the emptiest node pi1 has "
           + "1024 MB free."
       ])
-    #expect(scene.diagnostic.remedy.hasPrefix("Ask for less memory, stop other jobs, or add a node."))
+    #expect(scene.diagnostic.remedy.hasPrefix("Ask for less memory, stop other jobs, or add a host."))
     scene.evaluation(.complete)
     #expect(scene.said == [])
   }
@@ -55,8 +55,8 @@ import Workload
     block(1, cause: "")
     #expect(
       scene.said == [
-        "warning api: 1 of 2 instances cannot be placed. Memory is exhausted on 2 nodes; \"missing drivers\" rules "
-          + "out 1 node."
+        "warning api: 1 of 2 instances cannot be placed. Memory is exhausted on 2 hosts; \"missing drivers\" rules "
+          + "out 1 host."
       ])
   }
 
@@ -191,8 +191,8 @@ import Workload
   }
 
   @Test(arguments: [
-    ("disk=high,volume=full,name=pg", "The volume pg is full."), ("disk=full,engine=full", "The node's disk is full."),
-    ("disk=high,engine=full", "Docker's disk is full."), ("disk=high,writes=full", "The node's disk is read-only."),
+    ("disk=high,volume=full,name=pg", "The volume pg is full."), ("disk=full,engine=full", "The host's disk is full."),
+    ("disk=high,engine=full", "Docker's disk is full."), ("disk=high,writes=full", "The host's disk is read-only."),
   ])
   mutating func `the gravest trouble of a node's disks is named`(pressure: String, summary: String) throws {
     try scene.node("pi2") { $0.attributes = Encoded([Pressure.attribute: pressure]) }

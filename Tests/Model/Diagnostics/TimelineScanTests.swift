@@ -55,7 +55,7 @@ import Workload
     try scene.job("api", version: 1)
     scene.allocation(.running)
     for old in scene.allocations.prefix(2) { scan.add(scene.allocations[2], replacing: old, on: scene.nodes[0]) }
-    #expect(said == ["api | moved from pi1 to pi2 | Its node was down."])
+    #expect(said == ["api | moved from pi1 to pi2 | Its host was down."])
   }
 
   @Test mutating func `a reboot is in the timeline of the jobs that ran on the node`() {

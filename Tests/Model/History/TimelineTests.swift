@@ -58,7 +58,7 @@ import Testing
     var loop = (0..<5).map { entry(.crash, "c\($0)", 100 + 10 * $0, 109 + 10 * $0) }
     for position in loop.indices { (loop[position].count, loop[position].place) = (30, "pi\(position % 2)") }
     let entries = timeline(loop + [entry(.crash, "late", 190)]).entries
-    #expect(entries.map(\.count) == [1, 150] && entries[1].place == "2 nodes" && entries[1].until == 149 * Self.minute)
+    #expect(entries.map(\.count) == [1, 150] && entries[1].place == "2 hosts" && entries[1].until == 149 * Self.minute)
   }
 
   @Test func `what does not fit is said`() {

@@ -33,7 +33,7 @@ import Wire
 
     inbox.isUp.store(true, ordering: .relaxed)
     server.pass(.minutes(5))
-    #expect(inbox.texts.count == 1 && inbox.texts.joined().hasPrefix("warning Cluster: There is no node yet"))
+    #expect(inbox.texts.count == 1 && inbox.texts.joined().hasPrefix("warning Cluster: There is no host yet"))
     #expect(server.metrics().contains("nomad_alerts_failed_deliveries 0\n"))
     #expect(
       try server.call(.variablesRead, record)["Data"]?["Items"]?["announced"]?.string?.contains("no-nodes") == true)
@@ -49,7 +49,7 @@ import Wire
   @Test func `a problem that a restore brings back is announced again`() throws {
     let inbox = Inbox()
     let server = try LoneServer { $0.alertReceiver = inbox }
-    func count() -> Int { inbox.texts.count { $0.hasPrefix("warning Cluster: There is no node yet") } }
+    func count() -> Int { inbox.texts.count { $0.hasPrefix("warning Cluster: There is no host yet") } }
     server.pass(.minutes(1))
     let start = server.open(.operatorSnapshotSave, [:], as: "").start
     let saved = Array(server.streamed[start...])

@@ -60,7 +60,7 @@ public struct ProblemTracker: Sendable {
       problem.entry.until = now
       problem.entry.isOngoing = false
       if problem.entry.scope == TimelineEntry.Scope.nodes, !knowsNode(problem.entry.nodeID) {
-        problem.entry.text += " This ended only because the node was removed from the cluster."
+        problem.entry.text += " This ended only because the host was removed from the cluster."
       }
       problems[key] = problem.writtenAt == nil ? nil : problem
       if problem.writtenAt != nil { due.append(problem.entry) }

@@ -117,14 +117,14 @@ public struct TimelineScan: Sendable {
     let reason: String
     var mayBeOfReboot = false
     if old.clientStatus == .lost || old.clientStatus == .unknown {
-      reason = "Its node was down."
+      reason = "Its host was down."
       mayBeOfReboot = true
     } else if old.preemptedBy != nil {
       reason = "A job of higher priority needed the room."
     } else if old.transition.migrates == true {
       let drain = try? node?.lastDrain.decoded()
       let isDrained = drain.map { $0.startedAt.wall <= new.createTime && $0.isRecent(at: new.createTime) } ?? false
-      reason = isDrained ? "Its node was drained." : "A command or a reboot has moved it."
+      reason = isDrained ? "Its host was drained." : "A command or a reboot has moved it."
       mayBeOfReboot = !isDrained
     } else if old.job?.version != job.version {
       return

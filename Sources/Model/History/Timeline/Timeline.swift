@@ -171,7 +171,7 @@ public struct Timeline: Record, Hashable, Sendable {
       whole.until = max(whole.until, entry.until)
       whole.count &+= entry.count
       if whole.lines.isEmpty { whole.lines = entry.lines }
-      if series.places.count > 1 { whole.place = "\(series.places.count) nodes" }
+      if series.places.count > 1 { whole.place = "\(series.places.count) hosts" }
       folded[series.position] = whole
     }
     return folded

@@ -235,7 +235,7 @@ def network_blocks_database(site):
 @breakage
 def network_loses_node(site):
     sandbox.shell("ip link set birch down")
-    yield "birch: The node (does not answer|is down)"
+    yield "birch: The host (does not answer|is down)"
     sandbox.shell("ip link set birch up")
 
 
@@ -248,7 +248,7 @@ def network_cuts_off_server(site):
 
 @breakage
 def node_agent_is_killed(site):
-    return without([site.nodes["ash"]], "ash: The node (does not answer|is down)")
+    return without([site.nodes["ash"]], "ash: The host (does not answer|is down)")
 
 
 @breakage

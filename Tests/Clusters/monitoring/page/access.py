@@ -63,8 +63,8 @@ def administer(browser, server, folder):
     archive = wait("the download", (browser.downloads / "state.snap").read_bytes)
     expect(b"state.bin" in gzip.decompress(archive), True)
     browser.go("clients")
-    browser.click("Add a node")
-    browser.sees("nomadd join-token client", "Waiting for a new node", scope="dialog")
+    browser.click("Add a host")
+    browser.sees("nomadd join-token client", "Waiting for a new host", scope="dialog")
     looks.show(browser, "add-node", folder)
 
 
@@ -149,7 +149,7 @@ def tokens(browser, cluster, folder):
     browser.open(server, link)
     browser.sees("writer", "guarded")
     expect(browser.path(), "")
-    browser.click("guarded", "table[aria-label=Nodes]")
+    browser.click("guarded", "table[aria-label=Hosts]")
     browser.refuses("Drain", "node:write")
     proposes_shop(browser, "storage", "New volume")
     has_shell(browser, server, "shop")

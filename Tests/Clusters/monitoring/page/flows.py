@@ -30,7 +30,7 @@ def forming(browser, cluster, folder):
     browser.sees("Has a leader", "server3")
     cluster.start_clients()
     browser.go("")
-    browser.sees("Nothing needs your attention", "No jobs yet", "4 of 4 nodes")
+    browser.sees("Nothing needs your attention", "No jobs yet", "4 of 4 hosts")
     looks.show(browser, "empty", folder)
     browser.click("Try the sample job")
     browser.click("Plan")
@@ -356,7 +356,7 @@ def nodes(browser, cluster, folder):
     lost = cluster.node_id("pi")
     browser.go(f"clients/{lost[:8]}")
     browser.act("Forget", f"nomad operator api -X POST /v1/node/{lost}/purge")
-    browser.sees("3 of 3 nodes ready")
+    browser.sees("3 of 3 hosts ready")
     return f"{lost}.* status of 404"
 
 

@@ -193,7 +193,7 @@ export function account() {
     facts([
       ['Token', Identity === 'anonymous' ? 'None' : Name || 'Unnamed'], ['Expires', when(ExpiresAt) ?? 'Never'],
       ...IsManagement ? [['Rights', 'Management: everything']]
-        : [['Nodes', Node || 'none'], ['Agents', Agent || 'none'], ['Operator', Operator || 'none']],
+        : [['Hosts', Node || 'none'], ['Agents', Agent || 'none'], ['Operator', Operator || 'none']],
     ]),
     !IsManagement && section('Namespaces', null, table('Namespaces', Object.entries(Namespaces), [
       {title: 'Namespace', cell: ([name]) => name},

@@ -63,7 +63,7 @@ function summary(allocation) {
     ])),
     Object.entries(TaskStates ?? {}).map(
       ([name, task]) => taskView(allocation, name, task, usage?.Tasks?.[name]?.ResourceUsage)),
-    !TaskStates && empty('No task has begun', h('p', 'The node has not reported on this instance yet.')),
+    !TaskStates && empty('No task has begun', h('p', 'The host has not reported on this instance yet.')),
     command(actions.nomad({Namespace}, 'alloc status', short(ID))),
   ];
 }
@@ -129,7 +129,7 @@ export function allocation(id, part = '', ...rest) {
       title: instanceName(found), trail: [['Jobs', link('jobs')], [job.ID, jobLink(job)]],
       badge: [status(...allocationState(found)), found.DeploymentStatus?.Canary && tag('canary', 'busy')],
       details: [
-        ['Allocation ', h('code', short(found.ID))], ['On ', anchor(nodeLink(found.NodeID), found.NodeName)],
+        ['Instance ', h('code', short(found.ID))], ['On ', anchor(nodeLink(found.NodeID), found.NodeName)],
         found.Job && `v${found.Job.Version}`, ['Created ', when(found.CreateTime)],
       ],
       actions: !hasEnded(found) &&

@@ -48,7 +48,7 @@ const trafficTable = jobs => table('Requests', jobs.map(job => ({job, ...lastHou
 const isServing = node => node.Proxy === 'serving';
 
 const proxyTable = nodes => table('Proxies', nodes, [
-  {title: 'Node', cell: node => anchor(nodeLink(node.ID), node.Name)},
+  {title: 'Host', cell: node => anchor(nodeLink(node.ID), node.Name)},
   {title: 'State', cell: node => isServing(node) ? status('good', 'Serving')
     : status('bad', node.Status === 'down' ? 'Host is down' : 'Not serving')},
   nodes.some(node => !isServing(node)) && {title: 'Visitors', class: 'text',
@@ -63,7 +63,7 @@ function noNames() {
       h('code', 'traefik.enable=true'), h('code', 'traefik.http.routers.shop.rule=Host(`shop.example.com`)'));
   }
   return empty('Serve your jobs over HTTPS',
-    h('p', 'One command starts a proxy on every node, with certificates that renew themselves.'),
+    h('p', 'One command starts a proxy on every host, with certificates that renew themselves.'),
     command('nomad ingress init -email you@example.com -domain example.com'));
 }
 

@@ -77,7 +77,7 @@ function groupTable(job) {
       task => h('span.task', task.Name, h('small', String(task.Config?.image ?? task.Driver))))},
     {title: 'CPU each', class: 'number', cell: group => megahertz(total(group, 'CPU'))},
     {title: 'Memory each', class: 'number', cell: group => megabytes(total(group, 'MemoryMB'))},
-    {title: 'Count', class: 'number', cell: group => job.Type.startsWith('sys') ? 'every node' : number(group.Count)},
+    {title: 'Count', class: 'number', cell: group => job.Type.startsWith('sys') ? 'every host' : number(group.Count)},
     scales && {title: '', class: 'end', cell: group => actionButton(actions.scaleGroup(job, group))},
   ], {key: group => group.Name});
 }

@@ -46,10 +46,10 @@ function buttons(row) {
 
 export function node(id) {
   const row = nodeRow(id) ?? state.overview.Nodes.find(each => each.ID.startsWith(id));
-  const trail = [['Nodes', link('clients')]];
+  const trail = [['Hosts', link('clients')]];
   if (!row) {
-    return [heading({title: `Node ${short(id)}`, trail}),
-      empty('Not found', h('p', 'There is no such node, or your token lacks node:read.'))];
+    return [heading({title: `Host ${short(id)}`, trail}),
+      empty('Not found', h('p', 'There is no such host, or your token lacks node:read.'))];
   }
   const isUp = row.Status === 'ready', whole = load(path`node/${row.ID}`, row.Index);
   return [

@@ -35,8 +35,8 @@ const leading = jobs => jobs.length <= FIRST_JOBS ? jobs : [...jobs].sort((a, b)
 
 /** Node readiness is unknown without a leader, because only the leader tracks heartbeats. */
 const readiness = ({Cluster, Totals}) => Cluster.State === 'ready'
-  ? `${number(Totals.ReadyNodes)} of ${plural(Totals.Nodes, 'node')} ready`
-  : Totals.Nodes > 0 && `${plural(Totals.Nodes, 'node')}, state unknown`;
+  ? `${number(Totals.ReadyNodes)} of ${plural(Totals.Nodes, 'host')} ready`
+  : Totals.Nodes > 0 && `${plural(Totals.Nodes, 'host')}, state unknown`;
 
 export function overview() {
   const {Cluster, Backups, Totals, Verdicts, Jobs, Nodes, Notes, Limits, Index} = state.overview;
@@ -66,7 +66,7 @@ export function overview() {
       h('.stack',
         section('Jobs', namespaceMenu(Jobs), rows.length || !Jobs.every(isQuietJob)
           ? jobTable(pinnedFirst(leading(rows)), {size: FIRST_JOBS, isBrief: true}) : noJobs(), more),
-        readsNodes && section('Nodes', legend(), nodeTable(Nodes, {size: 10, isBrief: true}))),
+        readsNodes && section('Hosts', legend(), nodeTable(Nodes, {size: 10, isBrief: true}))),
       activity(each => each.Severity || !folded.includes(`${each.JobID}@${each.Namespace}`))),
     (Notes ?? []).map(note => notice('info', note)),
   ];
@@ -127,7 +127,7 @@ function capacity(nodes) {
 
 export function nodes() {
   const {Nodes, Notes, Totals, Verdicts} = state.overview;
-  if (!has({node: 'read'})) return [heading({title: 'Nodes'}), hidden('node:read')];
+  if (!has({node: 'read'})) return [heading({title: 'Hosts'}), hidden('node:read')];
   const facets = [
     facet(Nodes, 'state', 'All states', node => node.Status), facet(Nodes, 'pool', 'All pools', node => node.Pool),
     facet(Nodes, 'datacenter', 'All datacenters', node => node.Datacenter),
@@ -136,11 +136,11 @@ export function nodes() {
     node => `${node.Name} ${node.Address} ${node.ID}`);
   const ready = rows.filter(node => node.Status === 'ready');
   return [
-    heading({title: 'Nodes', actions: addNodeButton(),
+    heading({title: 'Hosts', actions: addNodeButton(),
       details: [readiness(state.overview), plural(Totals.Allocations, 'instance')]}),
     verdictList(Verdicts.filter(verdict => /^(node-|no-nodes)/.test(verdict.Kind))),
     ready.length > 0 && capacity(ready),
-    h('.toolbar', filterField('Filter nodes'), facets.map(({menu}) => menu), h('.actions', legend())),
+    h('.toolbar', filterField('Filter hosts'), facets.map(({menu}) => menu), h('.actions', legend())),
     nodeTable(rows, {}),
     (Notes ?? []).map(note => notice('info', note)),
   ];

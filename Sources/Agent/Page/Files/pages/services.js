@@ -88,7 +88,7 @@ export function service(name) {
       {title: 'Address', cell: address},
       {title: 'Job', cell: each => anchor(jobLink({ID: each.JobID, Namespace: each.Namespace}), each.JobID)},
       {title: 'Instance', cell: each => anchor(allocationLink(each.AllocID), h('code', short(each.AllocID)))},
-      {title: 'Node', cell: each => anchor(nodeLink(each.NodeID), nodeRow(each.NodeID)?.Name ?? short(each.NodeID))},
+      {title: 'Host', cell: each => anchor(nodeLink(each.NodeID), nodeRow(each.NodeID)?.Name ?? short(each.NodeID))},
       {title: 'Tags', class: 'text', cell: tags},
     ], {none: 'No instance is registered'})),
     command(nomad(named, 'service info', operand(named.ID))),
@@ -113,7 +113,7 @@ export function publicPage() {
     section('Ports', null, loaded(result, () => table('Ports', ports, [
       {title: 'Job', cell: each => anchor(jobLink({ID: each.JobID, Namespace: each.Namespace}), each.JobID)},
       {title: 'Port', cell: each => anchor(allocationLink(each.ID), each.port.Label)},
-      {title: 'Node', cell: each => anchor(nodeLink(each.NodeID), each.NodeName)},
+      {title: 'Host', cell: each => anchor(nodeLink(each.NodeID), each.NodeName)},
       {title: 'Address', class: 'text', cell: each => [
         h('code', hostAndPort(each.port.HostIP, each.port.Value)), exposure(each, each.port),
       ]},

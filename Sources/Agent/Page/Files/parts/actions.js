@@ -201,7 +201,7 @@ export const resumeDeployment = deploymentAction('resume', 'pause', {Pause: fals
 export const restartAllocation = (allocation, task) => ({
   label: 'Restart', title: `Restart ${task ?? instanceName(allocation)}`, done: 'It is restarting.',
   needs: capability(allocation, 'alloc-lifecycle'),
-  effect: () => `${task ? 'The task restarts' : 'All its tasks restart'} now, on the same node with the same files.`,
+  effect: () => `${task ? 'The task restarts' : 'All its tasks restart'} now, on the same host with the same files.`,
   command: () => nomad(allocation, 'alloc restart', !task && '-all-tasks', short(allocation.ID), task),
   run: () => post(within(allocation, path`client/allocation/${allocation.ID}/restart`),
     {TaskName: task, AllTasks: !task}),
@@ -211,11 +211,11 @@ export const stopAllocation = allocation => ({
   label: 'Replace', title: `Replace ${instanceName(allocation)}`, done: 'It is being replaced.', tone: 'danger',
   needs: capability(allocation, 'alloc-lifecycle'),
   effect: () => ({
-    system: 'This instance is stopped, and a new one starts on its node if that still takes the job. Until then the ' +
-      "node lacks it. Nomad's servers also need 'nomad job eval' for that.",
-    sysbatch: 'This instance is stopped, and this version of the job does not run on its node again.',
+    system: 'This instance is stopped, and a new one starts on its host if that still takes the job. Until then the ' +
+      "host lacks it. Nomad's servers also need 'nomad job eval' for that.",
+    sysbatch: 'This instance is stopped, and this version of the job does not run on its host again.',
   })[allocation.JobType ?? allocation.Job?.Type] ??
-    'This instance is stopped, and the job gets a new one, perhaps on another node.',
+    'This instance is stopped, and the job gets a new one, perhaps on another host.',
   command: () => nomad(allocation, 'alloc stop', short(allocation.ID)),
   run: () => post(within(allocation, path`allocation/${allocation.ID}/stop`)),
 });
@@ -232,7 +232,7 @@ export const signalTask = (allocation, task) => ({
 export const drainNode = node => ({
   label: 'Drain', title: `Drain ${node.Name}`, done: `${node.Name} is draining.`, tone: 'danger', needs: NODE_WRITE,
   values: {minutes: 60},
-  effect: () => 'Its instances are stopped, and replaced on other nodes where that is possible. It takes no new ones ' +
+  effect: () => 'Its instances are stopped, and replaced on other hosts where that is possible. It takes no new ones ' +
     "until you make it eligible again. For a reboot, use 'nomad node reboot' instead.",
   warnings: ({keepsSystem}) => ofDraining(node, keepsSystem),
   fields: values => h('.stack',
@@ -246,7 +246,7 @@ export const drainNode = node => ({
 
 export const stopDrain = node => ({
   label: 'Stop drain', title: `Stop draining ${node.Name}`, done: 'The drain is stopped.', needs: NODE_WRITE,
-  effect: () => 'What still runs there stays, and the node takes new instances again.',
+  effect: () => 'What still runs there stays, and the host takes new instances again.',
   command: () => nomad({}, 'node drain', '-disable', short(node.ID)),
   run: () => post(path`node/${node.ID}/drain`, {NodeID: node.ID, DrainSpec: null, MarkEligible: true}),
 });
@@ -255,14 +255,14 @@ export const setEligibility = (node, isOn) => ({
   label: `Make ${isOn ? 'eligible' : 'ineligible'}`, title: `Make ${node.Name} ${isOn ? 'eligible' : 'ineligible'}`,
   needs: NODE_WRITE,
   done: `${node.Name} is ${isOn ? 'eligible' : 'ineligible'}.`,
-  effect: () => isOn ? 'The node takes new instances again.' : 'It takes no new instances. What runs there stays.',
+  effect: () => isOn ? 'The host takes new instances again.' : 'It takes no new instances. What runs there stays.',
   command: () => nomad({}, 'node eligibility', isOn ? '-enable' : '-disable', short(node.ID)),
   run: () => post(path`node/${node.ID}/eligibility`, {NodeID: node.ID, Eligibility: isOn ? 'eligible' : 'ineligible'}),
 });
 
 export const purgeNode = node => ({
   label: 'Forget', title: `Forget ${node.Name}`, done: `${node.Name} is forgotten.`, tone: 'danger', needs: NODE_WRITE,
-  effect: () => 'The node leaves all lists. If its agent starts again, it joins again.',
+  effect: () => 'The host leaves all lists. If its agent starts again, it joins again.',
   warnings: () => ofForgetting(node),
   command: () => nomad({}, 'operator api', '-X', 'POST', `/v1/node/${node.ID}/purge`),
   run: () => post(path`node/${node.ID}/purge`).then(() => go(link('clients'))),

@@ -11,16 +11,16 @@ import {button, checkbox, command, copy, download, field, loaded} from './widget
 export function addNodeButton() {
   return button(() => {
     const known = new Set(state.overview.Nodes.map(node => node.ID));
-    openDialog('Add a node', () => {
+    openDialog('Add a host', () => {
       const joined = state.overview.Nodes.find(node => !known.has(node.ID));
       return h('form',
         h('p', 'In a cluster that nomadd init has made, run this on a server:'), command('nomadd join-token client'),
         h('p', 'Install nomadd on the new host, and run the printed command there:'), command('nomadd join TOKEN'),
         h('p.quiet', 'The web UI cannot create join tokens, so that a stolen session cannot add a host.'),
         h('p.quiet', 'In any other cluster, start an agent whose client block names the servers.'),
-        h('p', {role: 'status'}, joined ? `${joined.Name} has joined.` : 'Waiting for a new node…'));
+        h('p', {role: 'status'}, joined ? `${joined.Name} has joined.` : 'Waiting for a new host…'));
     });
-  }, 'Add a node');
+  }, 'Add a host');
 }
 
 const policiesIn = values => Object.keys(values).filter(key => key.startsWith('policy ') && values[key])

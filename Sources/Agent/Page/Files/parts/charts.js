@@ -172,7 +172,7 @@ function usageSection(thing, place, {since, until, isOpen}, words) {
       report.Traffic.some(point => point.IsPartial) && status('warn', 'At times some requests were not counted')),
     trafficCharts(report)),
     !report.Series.length && !report.Traffic.length && !report.Omissions.length &&
-      empty('Nothing was recorded in this period', h('p', 'Nodes take a sample every ten seconds, and keep a week.')),
+      empty('Nothing was recorded in this period', h('p', 'Hosts take a sample every ten seconds, and keep a week.')),
   ]), command(nomad(thing, words[0], `-since=${asked.since || '24h'}`, !isOpen && `-until=${timeText(until)}`,
     words[1]))));
 }

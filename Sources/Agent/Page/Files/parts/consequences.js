@@ -41,7 +41,7 @@ const groupsReading = (job, variable, keys) => job.TaskGroups.filter(group => gr
   .map(group => group.Name);
 
 const ids = jobs => listed(jobs.map(job => job.ID));
-const nodeName = ({NodeID}) => nodeRow(NodeID)?.Name ?? `node ${short(NodeID)}`;
+const nodeName = ({NodeID}) => nodeRow(NodeID)?.Name ?? `host ${short(NodeID)}`;
 const isLive = each => each.DesiredStatus === 'run' && ['pending', 'running', 'unknown'].includes(each.ClientStatus);
 const allVolumes = () => load('volumes?type=host&namespace=*', state.overview.Index);
 const twinsOf = (volume, all) =>
@@ -79,7 +79,7 @@ function fate({Job: job, JobID, TaskGroup, Name}, node, others, plan, here) {
   const subject = subjectOf(job, TaskGroup);
   const stranded = reason =>
     `${subject} cannot move: ${reason}. What it runs there stays down until ${node} is eligible again.`;
-  if (!others.length) return stranded('no other node takes work');
+  if (!others.length) return stranded('no other host takes work');
   let change;
   for (const volume of Object.values(group.Volumes ?? {}).filter(each => each.Type === 'host')) {
     const name = volume.Source + (volume.PerAlloc ? Name.slice(Name.lastIndexOf('[')) : '');
@@ -93,7 +93,7 @@ function fate({Job: job, JobID, TaskGroup, Name}, node, others, plan, here) {
     .some(({LTarget, Operand}) => LTarget.includes('.unique.') && ['=', '==', 'is'].includes(Operand));
   if (isPinned) return stranded(`a constraint ties it to ${node}`);
   if (Object.hasOwn(plan?.FailedTGAllocs ?? {}, TaskGroup)) {
-    return stranded('no other node meets its constraints and has room');
+    return stranded('no other host meets its constraints and has room');
   }
   if (!change && here > 1 && here === group.Count && group.Migrate?.MaxParallel >= here) {
     return `${subject} moves all its instances at once, as its migrate block allows, and is down meanwhile.`;
@@ -131,7 +131,7 @@ export const ofDraining = (node, keepsSystem) => foresee([
 
 export const ofForgetting = node => foresee([load(path`node/${node.ID}`)], ({HostVolumes}) => {
   const names = Object.keys(HostVolumes ?? {});
-  return !names.length ? [] : [`The data of ${listed(names)} stays on ${node.Name}. Forgetting the node moves no ` +
+  return !names.length ? [] : [`The data of ${listed(names)} stays on ${node.Name}. Forgetting the host moves no ` +
     "volume, and a new one of the same name elsewhere would be empty. 'nomad volume restore' brings back a backup."];
 });
 
@@ -179,7 +179,7 @@ export const ofPurging = variable => foresee([jobsOfVariable(variable)], jobs =>
 export const ofScaling = (group, count) => group.Count > 1 || count <= 1 ? [] : Object.values(group.Volumes ?? {})
   .filter(each => !each.ReadOnly && !each.PerAlloc && ['', 'single-node-writer'].includes(each.AccessMode ?? ''))
   .map(({Source}) =>
-    `Instances of group ${group.Name} on one node all write to the volume ${Source}, which corrupts a database.`);
+    `Instances of group ${group.Name} on one host all write to the volume ${Source}, which corrupts a database.`);
 
 const liveRuns = job => load(within(job, 'jobs',
   {prefix: `${job.ID}/`, filter: `ParentID == ${literal(job.ID)} and Status != "dead"`, per_page: 50}));

@@ -139,7 +139,7 @@ const columns = (isOfJob, rows, source) => [
     cell: each => status(...allocationState(each))},
   {title: 'Tasks', cell: tasks},
   isOfJob
-    ? {title: 'Node', order: each => each.NodeName, cell: each => anchor(nodeLink(each.NodeID), each.NodeName)}
+    ? {title: 'Host', order: each => each.NodeName, cell: each => anchor(nodeLink(each.NodeID), each.NodeName)}
     : {title: 'Job', cell: each => anchor(jobLink({ID: each.JobID, Namespace: each.Namespace}), each.JobID)},
   ...isOfJob ? liveColumns(rows) : useColumns(source.value),
   {title: 'Version', class: 'number', cell: each => `v${each.JobVersion ?? each.Job?.Version ?? 0}`},

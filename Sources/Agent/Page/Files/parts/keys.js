@@ -14,7 +14,7 @@ export const PLACES = [
   {name: 'Overview', key: 'h', paths: ['']},
   {name: 'Jobs', key: 'j', paths: ['jobs', 'allocations', 'exec', 'evaluations', 'deployments']},
   {name: 'HTTPS', key: 't', paths: ['https']},
-  {name: 'Nodes', key: 'c', paths: ['clients', 'topology']},
+  {name: 'Hosts', key: 'c', paths: ['clients', 'topology']},
   {name: 'History', key: 'y', paths: ['history'], isFurther: true},
   {name: 'Servers', key: 's', paths: ['servers'], isFurther: true},
   {name: 'Services', key: 'e', paths: ['services', 'public'], isFurther: true},

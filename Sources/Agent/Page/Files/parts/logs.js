@@ -203,7 +203,7 @@ function searchProblems(found, consequence = '') {
   const reason = [404, 501].includes(found.error?.status) ? 'the leader runs Nomad'
     : found.error?.message.replace(/\.$/, '');
   return [
-    found.error && notice('bad', `The nodes were not searched: ${reason}. ${consequence} `,
+    found.error && notice('bad', `The hosts were not searched: ${reason}. ${consequence} `,
       found.error.status !== 400 && button(() => found.more(DRAWN_LINES), 'Try again')),
     texts.length > 0 && notice('warn', texts.length === 1 ? texts[0]
       : h('details', h('summary', `${texts.length} parts could not be searched`), texts.map(text => h('p', text)))),

@@ -169,8 +169,8 @@ export function resourceTile(amounts, resource) {
 export const legend = () => h('.legend', {'aria-hidden': true},
   ['used', 'reserved'].map(name => h('span', h('i', {class: name}), name)));
 
-export const nodeTable = (nodes, {size, isBrief}) => table('Nodes', nodes, [
-  {title: 'Node', order: node => node.Name, cell: node => anchor(nodeLink(node.ID), node.Name)},
+export const nodeTable = (nodes, {size, isBrief}) => table('Hosts', nodes, [
+  {title: 'Host', order: node => node.Name, cell: node => anchor(nodeLink(node.ID), node.Name)},
   {title: 'State', order: node => `${node.Status} ${!node.IsDraining} ${node.IsEligible}`, cell: nodeStatus},
   !isBrief && {title: 'Version', order: node => node.NomaddVersion ?? '', class: 'minor',
     cell: node => node.NomaddVersion ?? `Nomad ${node.Version}`},
@@ -182,4 +182,4 @@ export const nodeTable = (nodes, {size, isBrief}) => table('Nodes', nodes, [
     cell: node => node.Status !== 'down' && meter(node, resource),
   })),
   {title: 'Instances', class: 'number', order: node => node.Allocations, cell: node => number(node.Allocations)},
-].flat(), {size, none: 'No nodes'});
+].flat(), {size, none: 'No hosts'});

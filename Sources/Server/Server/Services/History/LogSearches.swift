@@ -98,7 +98,7 @@ enum LogSearches {
     let gaps = survey.answers.flatMap { answer in
       answer.reply.omissions.map {
         Omission(
-          $0.cause, "On node \(answer.nodeName), \($0.text)", nodeID: "\(answer.node)", nodeName: answer.nodeName,
+          $0.cause, "On host \(answer.nodeName), \($0.text)", nodeID: "\(answer.node)", nodeName: answer.nodeName,
           period: $0.period)
       }
     }

@@ -78,7 +78,7 @@ private struct SurveyedNode: Sendable {
   let name: String
 
   func omission(_ cause: Omission.Cause, _ predicate: String) -> Omission {
-    Omission(cause, "Node \(name) \(predicate).", nodeID: "\(id)", nodeName: name)
+    Omission(cause, "Host \(name) \(predicate).", nodeID: "\(id)", nodeName: name)
   }
 }
 
@@ -157,11 +157,11 @@ private final class SurveyRun<Request: NodeCallRequest, Reply: Record & Sendable
       if counts[omission.cause, default: 0] <= SurveyLimits.namedMax { result.omissions.append(omission) }
     }
     for (cause, count) in counts.sorted(by: { $0.key.rawValue < $1.key.rawValue }) where count > SurveyLimits.namedMax {
-      let text = "The history of \(count - SurveyLimits.namedMax) more nodes is missing (\(cause.rawValue))."
+      let text = "The history of \(count - SurveyLimits.namedMax) more hosts is missing (\(cause.rawValue))."
       result.omissions.append(Omission(cause, text))
     }
     if !progress.waiting.isEmpty {
-      let text = "\(progress.waiting.count) nodes were not asked, because one request may ask only so many."
+      let text = "\(progress.waiting.count) hosts were not asked, because one request may ask only so many."
       result.omissions.append(Omission(.limit, text))
     }
     return result
@@ -208,7 +208,7 @@ extension TimelineService {
         }
         if departed.count > SurveyLimits.namedMax {
           let more = departed.count - SurveyLimits.namedMax
-          survey.omissions.append(Omission(.expired, "\(more) more nodes have left the cluster with their history."))
+          survey.omissions.append(Omission(.expired, "\(more) more hosts have left the cluster with their history."))
         }
         finish(&server, survey, &effects)
       }

@@ -121,7 +121,7 @@ extension NodeSurvey {
     var omissions = omissions
     let parts = answers.compactMap { answer -> (String, Content)? in
       if let content = try? answer.reply.content.decoded() { return (answer.nodeName, content) }
-      let text = "The answer of node \(answer.nodeName) cannot be read."
+      let text = "The answer of host \(answer.nodeName) cannot be read."
       omissions.append(Omission(.failed, text, nodeID: "\(answer.node)", nodeName: answer.nodeName))
       return nil
     }
