@@ -96,6 +96,7 @@ extension TimelineEntry {
     namespace = diagnostic.namespace
     jobID = diagnostic.jobID
     nodeID = diagnostic.nodeID
+    task = diagnostic.task
     describe(diagnostic)
   }
 

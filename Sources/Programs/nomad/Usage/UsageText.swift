@@ -30,7 +30,8 @@ struct UsageText {
       ]
     }
     var rows = [row("CPU") { Self.decimal($0) + " cores" }, row("Memory", Self.size)]
-    let sized = points.filter { $0.integer("Disk") > 0 }
+    // A task's figure has only its directory, which would be mistaken for its data.
+    let sized = points.filter { isHost && $0.integer("Disk") > 0 }
     if let top = sized.max(by: { $0.integer("Disk") < $1.integer("Disk") }) {
       let limit = total.amount("DiskLimit")
       rows.append([
@@ -47,7 +48,8 @@ struct UsageText {
       count("Kills", isHost ? "Tasks killed for lack of memory" : "Killed for lack of memory"),
       count("Restarts", isHost ? "Reboots" : "Restarts"), series.text("PeakAllocID").isEmpty ? nil : place,
     ]
-    let title = isHost ? "Host" : "\(series.text("Group")).\(series.text("Task"))"
+    let (group, task) = (series.text("Group"), series.text("Task"))
+    let title = isHost ? "Host" : group == task ? task : "\(group).\(task)"
     return ([Self.layOut(title, rows)] + notes.compactMap { $0?.withoutControls() }).joined(separator: "\n")
   }
 
@@ -75,7 +77,7 @@ struct UsageText {
     table([[title, "Mean", "Peak", "", "At", "Chart"]] + rows, emptyCell: "")
   }
 
-  /// A full block is `top`, or the highest value if that is more.
+  /// A full block is the highest value, or the limit `top` if that is at most twice as much and so flattens nothing.
   private func chart(_ points: [JSONValue], _ name: String, top: Double) -> String {
     let since = report.integer("Since")
     let length = max(1, report.integer("Until") &- since)
@@ -86,7 +88,8 @@ struct UsageText {
       guard place >= 0, place < Double(columns) else { continue }
       peaks[Int(place)] = max(peaks[Int(place)] ?? 0, point.amount(name))
     }
-    let (top, blocks) = (peaks.reduce(top) { max($0, $1 ?? 0) }, Array("▁▂▃▄▅▆▇█"))
+    let highest = peaks.reduce(0) { max($0, $1 ?? 0) }
+    let (top, blocks) = (top <= 2 * highest ? max(top, highest) : highest, Array("▁▂▃▄▅▆▇█"))
     return String(peaks.map { peak in peak.map { blocks[top > 0 ? Int(($0 / top * 7).rounded()) : 0] } ?? "·" })
   }
 

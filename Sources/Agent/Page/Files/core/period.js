@@ -47,8 +47,8 @@ export function setPeriod(since, until = '') {
 /** The value of a `datetime-local` field, which is in the browser's zone. */
 const local = time => new Date(time - new Date(time).getTimezoneOffset() * UNITS.m).toISOString().slice(0, 16);
 
-/** The buttons for the usual periods, and fields for any other. */
-export function periodPicker() {
+/** The buttons for the usual periods, and fields for any other. `lead` is a control that comes before them. */
+export function periodPicker(lead) {
   const {since, until, isOpen, isWrong} = period(), chosen = isWrong ? USUAL : isOpen && (parameter('since') || USUAL);
   // A field is half-typed most of the time, so nothing is chosen before the form is sent.
   const typed = keep(`period fields ${since} ${until}`, () => ({From: local(since), To: local(until)}));
@@ -61,7 +61,7 @@ export function periodPicker() {
     const from = new Date(typed.From).getTime();
     setPeriod(from, Math.max(new Date(typed.To).getTime(), from + UNITS.m));
   }
-  return h('.period', {role: 'group', 'aria-label': 'Period'},
+  return h('.period', {role: 'group', 'aria-label': 'Period'}, lead,
     h('.presets', PRESETS.map(preset => h('button.button',
       {type: 'button', 'aria-pressed': preset === chosen, onclick: () => setPeriod(preset)},
       preset.replace(/\D/, ' $&')))),

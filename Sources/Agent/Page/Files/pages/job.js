@@ -26,6 +26,8 @@ import {anchor, button, code, command, download, empty, facts, filterChoice, gua
 const read = (job, rest, parameters, stamp = jobStamp(job)) =>
   load(within(job, path`job/${job.ID}` + rest, parameters), stamp);
 const isParent = job => Boolean(job.Periodic || job.ParameterizedJob) && !job.Dispatched;
+/** `nomad deploy` gives this key to each group that it makes of a service of a Compose file. */
+const isCompose = job => Boolean(job.TaskGroups?.some(group => group.Meta?.nomadd_ready));
 const isRestart = job => [job, ...job.TaskGroups ?? []].some(each => each.Meta?.nomadd_restart === String(job.Version));
 const runsOf = job => (jobRow(job)?.Runs ?? []).map(run => ({...run, ID: run.JobID, Namespace: job.Namespace}));
 
@@ -70,14 +72,15 @@ function deploymentView(job, deployment, verdicts) {
 
 function groupTable(job) {
   const total = (group, name) => sum(group.Tasks, task => task.Resources?.[name] ?? 0);
+  const image = group => String(group.Tasks.find(task => task.Name === group.Name)?.Config?.image ?? '');
   const scales = !job.Stop && !job.ParentID && !isParent(job) && ['service', 'batch'].includes(job.Type);
   return table('Groups', job.TaskGroups, [
-    {title: 'Group', cell: group => h('strong', group.Name)},
-    {title: 'Tasks', class: 'text', cell: group => group.Tasks.map(
+    {title: isCompose(job) ? 'Service' : 'Group', cell: group => h('strong', group.Name)},
+    isCompose(job) ? {title: 'Image', class: 'text', cell: image} : {title: 'Tasks', class: 'text', cell: group => group.Tasks.map(
       task => h('span.task', task.Name, h('small', String(task.Config?.image ?? task.Driver))))},
     {title: 'CPU each', class: 'number', cell: group => megahertz(total(group, 'CPU'))},
     {title: 'Memory each', class: 'number', cell: group => megabytes(total(group, 'MemoryMB'))},
-    {title: 'Count', class: 'number', cell: group => job.Type.startsWith('sys') ? 'every host' : number(group.Count)},
+    {title: 'Instances', class: 'number', cell: group => job.Type.startsWith('sys') ? 'every host' : number(group.Count)},
     scales && {title: '', class: 'end', cell: group => actionButton(actions.scaleGroup(job, group))},
   ], {key: group => group.Name});
 }
@@ -142,7 +145,7 @@ function summary(job) {
     relations(job),
     jobFigures(job, jobRow(job)),
     trafficSection(jobRow(job)),
-    section('Groups', null, groupTable(job)),
+    section(isCompose(job) ? 'Services' : 'Groups', null, groupTable(job)),
     isParent(job) ? section('Latest runs', null, runTable(job)) : instances(job),
     command(actions.nomad(job, 'job status', actions.operand(job.ID))),
   ];
@@ -160,15 +163,14 @@ function logs(job) {
 
 /** What happened in the chosen period. Of a job that has been collected, only `ID` and `Namespace` are known. */
 function past(job) {
-  const chosen = period();
+  const chosen = period(), timeline = jobTimeline(job, chosen), output = pastLogs(job, chosen);
+  const tasks = [...new Set(job.TaskGroups?.flatMap(group => group.Tasks.map(task => task.Name)))];
+  const noun = isCompose(job) ? 'service' : 'task', options = [['', `All ${noun}s`], ...tasks.map(name => [name, name])];
   return [
-    periodPicker(),
-
+    periodPicker(tasks.length > 1 && filterChoice(capital(noun), 'task', options)),
     jobCharts(job, chosen),
-
-    jobTimeline(job, chosen),
-
-    pastLogs(job, chosen),
+    // The timeline is that of the whole job, so it follows what belongs to the chosen task.
+    parameter('task') ? [output, timeline] : [timeline, output],
   ];
 }
 
@@ -318,7 +320,8 @@ function top(job) {
     title: job.ID, trail: [['Jobs', link('jobs')], ...parent], actions: buttons(job),
     badge: own ? jobStatus(own) : plainStatus(job.Status),
     details: [
-      job.Name !== job.ID && job.Name, capital(job.Type), job.Namespace !== 'default' && `Namespace ${job.Namespace}`,
+      job.Name !== job.ID && job.Name, isCompose(job) ? 'Application' : capital(job.Type),
+      job.Namespace !== 'default' && `Namespace ${job.Namespace}`,
       [`v${job.Version}, `, when(job.SubmitTime)],
       !isParent(job) && own?.Wanted > 0 && running(own),
       job.Periodic && !job.Stop && timetable(job.Periodic),

@@ -307,9 +307,8 @@ export function pastLogs(job, {since, until: end}) {
     since: Math.round(since), until: Math.round(until), task: parameter('task'), type: stream(), grep,
     ignore_case: Boolean(grep),
   });
-  const tasks = [...new Set(job.TaskGroups?.flatMap(group => group.Tasks.map(task => task.Name)))];
   return section('Logs', null, h('.logs.past',
-    toolbar(job, view, found.lines, {tasks, found}),
+    toolbar(job, view, found.lines, {tasks: [], found}),
     searchProblems(found),
     until < end && notice('info', `These lines end with the event, at ${moment(until)}. `,
       button(() => setParameters({logs_until: ''}), 'Show later lines')),

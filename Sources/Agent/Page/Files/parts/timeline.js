@@ -12,11 +12,12 @@ const MINUTE = 60000;
 /** What is shown before and after an entry that is chosen. A cause comes before its effect. */
 const BEFORE = 30 * MINUTE, AFTER = 10 * MINUTE;
 
-/** The parameters of the period around an entry. The logs end at a crash or a reboot, which later lines would hide. */
-const around = ({Kind, At, Until, IsOngoing}) => ({
+/** The parameters of an entry's task and period. The logs end at a crash or a reboot, which later lines would hide. */
+const around = ({Kind, At, Until, IsOngoing, Task}) => ({
+  task: Task,
   since: timeText(Math.floor((At - BEFORE) / MINUTE) * MINUTE),
   until: IsOngoing || Until + AFTER > now() ? '' : timeText(Math.ceil((Until + AFTER) / MINUTE) * MINUTE),
-  logs_until: ['crash', 'node'].includes(Kind) && timeText(At + 2000),
+  logs_until: ['crash', 'node'].includes(Kind) && timeText((Kind === 'node' ? Until : At) + 2000),
 });
 
 /** The page that shows an entry's moment: the history of its job, or else of its node or of the cluster. */
