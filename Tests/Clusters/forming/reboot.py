@@ -176,7 +176,8 @@ def since_the_order(host):
     """The entries of the timeline from the beginning of the first host's turn."""
     entries = host.ask("timeline")["Entries"]
     start = min((each["At"] for each in entries if each["Text"] == "was rebooted"), default=0)
-    return [(each["Text"], each["Detail"][:14]) for each in entries if each["Kind"] != "outcome" and each["At"] >= start]
+    return [(each["Text"], each["Detail"][:14]) for each in entries
+            if each["At"] >= start and each["Kind"] not in ("release", "outcome", "leader")]
 
 
 @marks.root
@@ -248,3 +249,4 @@ def test_three_hosts_under_load(options):
         expect(len((hosts[1].home / "lib/data/starts").read_text().split()), 2)
         expect({node["SchedulingEligibility"] for node in hosts[0].ask("nodes")}, {"eligible"})
         nomad("node reboot -status")
+        eventually(lambda: expect(nomad("timeline").count("It was ordered with"), 3), 60, 2)

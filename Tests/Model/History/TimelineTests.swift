@@ -61,6 +61,13 @@ import Testing
     #expect(entries.map(\.count) == [1, 150] && entries[1].place == "2 hosts" && entries[1].until == 149 * Self.minute)
   }
 
+  @Test func `a move belongs to the reboot in whose turn it has happened`() {
+    var (first, second, move) = (entry(.node, "a", 110, 111), entry(.node, "b", 112, 114), entry(.move, "m", 113))
+    (first.rebootPart, first.nodeID, second.rebootPart, second.nodeID) = (.whole, "pi1", .whole, "pi2")
+    (move.rebootPart, move.jobID, move.formerNodeID, move.nodeID) = (.symptom, "web", "pi2", "pi1")
+    #expect(timeline([first, second, move]).entries.map(\.detail) == ["Moved: web.", ""])
+  }
+
   @Test func `what does not fit is said`() {
     let all = (110..<115).map { entry(.release, "r\($0)", Int64($0)) }
     let cut = timeline(all + [entry(.watch, "w", 0, 300)], limit: 2)

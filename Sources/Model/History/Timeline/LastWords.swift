@@ -77,7 +77,9 @@ public struct LastWords: Record, Hashable, Sendable {
       return parts.count > 1 && parts[0].contains(".") && parts[0].last?.isLetter == true
         && parts[1].allSatisfy(\.isNumber) && !line.contains(": ")
     }
-    var isFrame = texts.map { $0.hasPrefix(" ") || ($0.hasPrefix("#") && $0.dropFirst().first?.isNumber == true) || isPlace($0) }
+    var isFrame = texts.map {
+      $0.hasPrefix(" ") || ($0.hasPrefix("#") && $0.dropFirst().first?.isNumber == true) || isPlace($0)
+    }
     for position in texts.indices.dropLast().reversed() where isFrame[position + 1] && !isFrame[position] {
       let (line, next) = (texts[position], texts[position + 1])
       isFrame[position] = !line.contains(": ") && (line.hasSuffix(":") || (next.hasPrefix(" ") && isPlace(next)))

@@ -4,7 +4,8 @@ extension Timeline {
   static func foldingReboots(_ all: [TimelineEntry]) -> [TimelineEntry] {
     var entries: [TimelineEntry?] = all
     // A job's interruption stands for the reboot only where the reader does not get the host's own entry.
-    let reboots = all.indices.filter { all[$0].rebootPart == .whole }
+    // The newest come first, because one host's turn may begin in the aftermath of another's.
+    let reboots = all.indices.reversed().filter { all[$0].rebootPart == .whole }
     for position in reboots.filter({ all[$0].jobID.isEmpty }) + reboots.filter({ !all[$0].jobID.isEmpty }) {
       guard var reboot = entries[position] else { continue }
       let start = all[..<position].lastIndex { $0.at < reboot.at - TimelineEntry.aftermath }.map { $0 + 1 } ?? 0
@@ -35,7 +36,7 @@ extension TimelineEntry {
     guard jobID.isEmpty || other.jobName == jobName else { return false }
     if other.rebootPart == .whole { return other.key.hasPrefix(key + "/") }
     // The only server leads again before its host is known to be back.
-    if other.kind == .leader, other.subject == subject, abs(other.at - until) <= Self.aftermath { return true }
+    if other.kind == .leader, other.subject == subject, abs(other.at - until) <= 30_000 { return true }
     guard other.rebootPart == .symptom || other.kind == .problem || other.kind == .leader, !other.isOngoing,
       other.at >= at, other.until <= until + Self.aftermath
     else { return false }
