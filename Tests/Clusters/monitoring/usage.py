@@ -13,6 +13,7 @@ import time
 from harness import eventually, expect, expect_in, marks, passed, sandbox, wait
 from harness.agent import Refusal, fetch
 from harness.engines import Engine
+from monitoring.page.browser import Browser
 from monitoring.page.cluster import NODE, SERVER, agent, job_file, run, running
 
 MB, MINUTE, DAY = 1 << 20, 60_000, 86_400_000
@@ -36,7 +37,7 @@ def stop(node):
     node.process.wait(120)
 
 
-def plant(node, job, minutes, number=1):
+def plant(node, job, minutes, number=1, task="main"):
     """Writes the past into a stopped node's file. `minutes` has the peak in MB of each, by its Unix milliseconds."""
     def columns(at, peak, seconds):
         values = [seconds, 50_000 + at // MINUTE % 97 * 500, 150_000, 150_000, 0, int(peak * 0.9 * MB), int(peak * MB),
@@ -45,8 +46,8 @@ def plant(node, job, minutes, number=1):
 
     quarters = {at // 900_000 * 900_000: (at, peak) for at, peak in sorted(minutes.items(), key=lambda each: each[1])}
     with contextlib.closing(sqlite3.connect(node.data / "client/usage.db")) as file, file:
-        owner = file.execute("INSERT INTO owners VALUES (NULL, 'default', ?, '', 'app', 'main', ?, ?)",
-                             (job, f"{number:08}-0000-0000-0000-000000000000", max(minutes))).lastrowid
+        owner = file.execute("INSERT INTO owners VALUES (NULL, 'default', ?, '', 'app', ?, ?, ?)",
+                             (job, task, f"{number:08}-0000-0000-0000-000000000000", max(minutes))).lastrowid
         file.executemany("INSERT INTO points VALUES (?, ?, ?, ?)", [
             *((MINUTE, at, owner, columns(at, peak, 60)) for at, peak in minutes.items()),
             *((900_000, start, owner, columns(*top, 900)) for start, top in quarters.items())])
@@ -152,6 +153,30 @@ def test_drivers(options):
         eventually(lambda: expect((total(ash, name)["Kills"] > 0, total(ash, name)["MemoryPeak"]), (True, 64 * MB)), 90)
         ash.ask(f"job/{name}", method="DELETE")
         passed(f"A task of {name} is measured, and its kill shows")
+
+
+@marks.root
+@marks.heavy
+def test_a_leak_is_seen(options):
+    """A leak far below the limit fills its chart, and the chosen task comes alone."""
+    os.environ["TMPDIR"] = sandbox.HOME
+    ash = start(options)
+    stop(ash)
+    ramp = {this_minute() - (20 - step) * MINUTE: 2 + step for step in range(17)}
+    plant(ash, "shop", ramp)
+    plant(ash, "shop", dict.fromkeys(ramp, 50), 2, task="db")
+    ash.start()
+    eventually(lambda: expect(len(ash.ask("usage/job/shop")["Series"]), 2), 120)
+    browser = Browser()
+    browser.open(ash, "jobs/shop@default/history")
+    # The limit of 64 MB is on the axis only for the task that comes near it.
+    browser.until(lambda: expect(browser.text(".tile:first-child .scale :first-child"), "80 MB\n20 MB"))
+    browser.go("jobs/shop@default/history?task=main")
+    browser.until(lambda: expect((browser.text(".caption h3"), browser.count(".chart")), ("app.main", 2)))
+    box = browser.script("return document.querySelector('.chart .mean').getBBox()")
+    expect((box, box["width"] > 500 and box["height"] > 50), (box, True))
+    browser.look(width=390)
+    browser.audit()
 
 
 def resident_mb(process, field="VmRSS"):

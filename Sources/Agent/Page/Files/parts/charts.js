@@ -95,7 +95,7 @@ function chart(report, {
   const events = pointed ? marks(pointed) : [];
   const bound = limit(shown || points.at(-1));
   return h('.card.tile', {key: title},
-    h('h2', title, bound > 0 && h('small', isSoft ? `${format(bound)} reserved` : `of ${format(bound)}`)),
+    h('h2', title, bound > 0 && h('small', isSoft ? `${format(bound)} reserved` : `${format(bound)} at most`)),
     h('p.reading', h('strong', {class: shown && tone(shown)}, figure),
       ` ${[rest, ...events.map(([, text]) => text)].filter(Boolean).join('; ')}`),
     h('.plot', h('.scale', {'aria-hidden': true}, [top, top / 2].map(value => h('span', format(value))), h('span', '0')),
@@ -139,7 +139,7 @@ function resourceCharts(report, {Task, Points: points, Total}) {
   };
   // A task's figure has only its directory, which would be mistaken for its data.
   const sized = points.filter(point => !Task && point.Disk > 0), size = point => point.Disk;
-  return h('.tiles', MEASURES.toReversed().map(measured), sized.length > 0 && chart(report, {
+  return h('.tiles', [...MEASURES].reverse().map(measured), sized.length > 0 && chart(report, {
     title: 'Disk', points: sized, format: bytes, least: MEGABYTE, mean: size, peak: size,
     limit: point => point.DiskLimit,
     summary: [bytes(Total.Disk), `at the peak, ${minute(highest(sized, size).At)}`],

@@ -125,7 +125,11 @@ function filter() {
 
 // The stream becomes an option of the command to copy, so a link must not choose it freely.
 const stream = () => ['stdout', 'stderr'].find(name => name === parameter('type')) ?? '';
-const sourceName = (job, source) => `${source.Name.slice(job.ID.length + 1)} ${source.Task}`;
+/** "app[0] main", or "web[0]" where the task is named as its group, as a service of a Compose file is. */
+function sourceName(job, {Name, Task}) {
+  const instance = Name.slice(job.ID.length + 1);
+  return instance.startsWith(`${Task}[`) ? instance : `${instance} ${Task}`;
+}
 const fullTime = line => line.time ? new Date(line.time).toISOString() : '-';
 const day = time => new Date(time).toDateString();
 
