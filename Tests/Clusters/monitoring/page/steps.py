@@ -59,6 +59,7 @@ def data(browser, cluster, folder):
     ash = cluster.ash
     browser.open(ash)
     drain_says(browser, cluster, "Job db cannot move: its volume pgdata is on cedar.")
+    browser.sees("nomad node drain -enable -move-volumes=HOST cedar", scope="dialog")
     looks.show(browser, "drain", folder)
     browser.go("storage")
     browser.click("New volume")
@@ -191,7 +192,7 @@ def second_writer(browser, cluster, folder):
     """Scaling warns before a volume gets a second writer"""
     browser.go("jobs/db@default")
     browser.click("Scale")
-    browser.sees("The group now has 1 instance", scope="dialog")
+    browser.sees("It now has 1 instance", scope="dialog")
     browser.has("dialog .notice", 0)
     browser.fill("Instances", "2")
     browser.sees("all write to the volume pgdata", scope="dialog")
@@ -270,7 +271,7 @@ def life(browser, cluster, folder):
     browser.sees("0 of 1", "1 of 1", scope="td[data-title=Checks]")
     browser.sees("main on cedar", scope=".events")
     looks.show(browser, "checks", folder)
-    drain_says(browser, cluster, "Job shop cannot move: no other node meets its constraints")
+    drain_says(browser, cluster, "Job shop cannot move: no other host meets its constraints")
 
 
 @CHECKS.add

@@ -1,7 +1,7 @@
 // Warnings about an action's impact on jobs and their data. The CLI prints the same ones (`ImpactWarnings.swift`). The
 // `of...` functions serve as an action's `warnings`: they return a list of messages, or null while loading.
 import {literal, load, post, within} from '../core/api.js';
-import {instant, listed, plural, short} from '../core/format.js';
+import {commandLine, instant, listed, plural, short} from '../core/format.js';
 import {jobStamp, nodeRow} from '../core/live.js';
 import {path} from '../core/router.js';
 import {capability, has, isLimited} from '../core/session.js';
@@ -41,6 +41,10 @@ const groupsReading = (job, variable, keys) => job.TaskGroups.filter(group => gr
   .map(group => group.Name);
 
 const ids = jobs => listed(jobs.map(job => job.ID));
+/** The command moves the volumes itself before it drains, so the web UI can only name it. */
+const withVolumes = node =>
+  `To take the volume along, run: ${commandLine('nomad', 'node', 'drain', '-enable', '-move-volumes=HOST', node)}`;
+
 const nodeName = ({NodeID}) => nodeRow(NodeID)?.Name ?? `host ${short(NodeID)}`;
 const isLive = each => each.DesiredStatus === 'run' && ['pending', 'running', 'unknown'].includes(each.ClientStatus);
 const allVolumes = () => load('volumes?type=host&namespace=*', state.overview.Index);
@@ -66,7 +70,7 @@ const siblingsIn = job => job.Type === 'service' && job.TaskGroups.some(group =>
  * The warning, if any, about what a drain does to one allocation. `plan` is the job's dry run without the node, if
  * available, and `here` counts the group's instances on the node.
  */
-function fate({Job: job, JobID, TaskGroup, Name}, node, others, plan, here) {
+function fate({Job: job, JobID, TaskGroup, Name}, node, own, others, plan, here) {
   if (job.Type === 'batch') {
     return `Job ${JobID} is stopped if it has not finished by the deadline, and does not run again.`;
   }
@@ -84,7 +88,9 @@ function fate({Job: job, JobID, TaskGroup, Name}, node, others, plan, here) {
   for (const volume of Object.values(group.Volumes ?? {}).filter(each => each.Type === 'host')) {
     const name = volume.Source + (volume.PerAlloc ? Name.slice(Name.lastIndexOf('[')) : '');
     const holders = others.filter(each => Object.hasOwn(each.HostVolumes ?? {}, name)).map(each => each.Name);
-    if (!holders.length || volume.Sticky) return stranded(`its volume ${name} is on ${node}`);
+    if (!holders.length || volume.Sticky) {
+      return stranded(`its volume ${name} is on ${node}`) + (own[name]?.ID ? ` ${withVolumes(node)}` : '');
+    }
     if (volume.ReadOnly) continue;
     change =
       `${subject} will get another volume named ${name}, on ${listed(holders, 'or')}. Its data stays on ${node}.`;
@@ -114,6 +120,7 @@ export const ofDraining = (node, keepsSystem) => foresee([
 ], (all, nodes) => {
   const others = nodes
     .filter(each => each.ID !== node.ID && each.Status === 'ready' && each.SchedulingEligibility === 'eligible');
+  const own = nodes.find(each => each.ID === node.ID)?.HostVolumes ?? {};
   const moving = all.filter(each => isLive(each) && each.Job && !(keepsSystem && each.Job.Type === 'system'));
   const byJob = [...Map.groupBy(moving, each => `${each.Namespace}/${each.JobID}`).values()];
   const plans = byJob.slice(0, PLANS).map(([{Job: job}]) =>
@@ -121,7 +128,7 @@ export const ofDraining = (node, keepsSystem) => foresee([
   const fates = foresee(byJob.map(([{Job}]) => siblingsIn(Job)), (...siblings) =>
     byJob.flatMap((allocations, index) => allocations.map(each => {
       const here = allocations.filter(other => other.TaskGroup === each.TaskGroup).length;
-      return fate(each, node.Name, others, plans[index]?.data, here) || outage(each, node, siblings[index]);
+      return fate(each, node.Name, own, others, plans[index]?.data, here) || outage(each, node, siblings[index]);
     })));
   if (!fates || plans.some(plan => plan && !plan.data && !plan.error)) return null;
   const sentences = [...new Set(fates.filter(Boolean))].sort();

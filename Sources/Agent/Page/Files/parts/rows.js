@@ -42,7 +42,8 @@ const runningOf = ({Running, Wanted}) => `${number(Math.min(Running, Wanted))}/$
 
 export const jobKind = job => job.IsPeriodic ? 'periodic' : job.IsParameterized ? 'parameterized' : job.Type;
 
-export const hostAndPort = (host, port) => `${host.includes(':') ? `[${host}]` : host}:${port}`;
+/** A service without a port is registered with 0, and is only a name for its address. */
+export const hostAndPort = (host, port) => port ? `${host.includes(':') ? `[${host}]` : host}:${port}` : host;
 
 /**
  * Renders an address, as a link if its port or one of `words` (port label, tags, check protocol) suggests HTTP. Tasks
