@@ -116,7 +116,8 @@ struct LastLines {
     fetch.until = outbox.now.instant + Self.fetchIntervalMin
     let words = LastWords(fetch.lines).lines
     fetch.lines = []
-    let read = words.isEmpty ? nil : (excerpt: Excerpt(lines: words, stream: fetch.request.stream), time: fetch.lastTime)
+    let read =
+      words.isEmpty ? nil : (excerpt: Excerpt(lines: words, stream: fetch.request.stream), time: fetch.lastTime)
     if fetch.request.stream == "stderr" {
       fetch.errors = read
       fetch.request.stream = "stdout"

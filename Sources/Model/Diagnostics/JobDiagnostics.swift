@@ -122,7 +122,8 @@ struct JobDiagnostics {
   /// A Compose application has keys of its own for what a service reserves.
   private func askForLess(of resources: [String]) -> String {
     let keys = resources.compactMap { ["memory": "mem_reservation", "cpu": "cpus"][$0] }
-    return job.isCompose && !keys.isEmpty ? "Set a lower \(listed(keys)) in the Compose file" : "Ask for less \(listed(resources))"
+    return job.isCompose && !keys.isEmpty
+      ? "Set a lower \(listed(keys)) in the Compose file" : "Ask for less \(listed(resources))"
   }
 
   private func remedy(for metric: PlacementMetric) -> String {

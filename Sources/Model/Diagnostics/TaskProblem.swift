@@ -359,13 +359,12 @@ final class TaskProblem {
       "Raise mem_limit \(place) and deploy it, or make it use less."
     case .exit(let event) where event.isHostFault: nil
     case .exit(let event) where event.details["exit_code"] == "0":
-      "Keep the command \(place) in the foreground. If it is meant to end, name it in another service's depends_on, "
-        + "with the condition service_completed_successfully."
+      "Keep the command \(place) in the foreground. A service without ports may end if it has restart: \"no\"."
     case .exit, .killed: "Read its logs. Correct the program, or command or environment \(place), and deploy it."
     case .cannotStart(_, .image):
       "Check image and command \(place), and that the host reaches the registry and is logged in there."
     case .cannotStart(_, .driver):
-      "Check command, entrypoint, user and volumes \(place). They must exist in its image or on the host, and be allowed."
+      "Check command, entrypoint, user and volumes \(place). They must exist, and be allowed."
     default: nil
     }
   }

@@ -60,7 +60,9 @@ public struct TrafficReport: Equatable, Sendable {
   /// The stored form, which is JSON.
   public var text: String {
     let starts = JSONValue.array(partialMinutes.map(JSONValue.integer))
-    return JSONValue.object(["Partial": .bool(isPartial), "PartialMinutes": starts, "Jobs": .array(entries.map(\.json))]).text()
+    return JSONValue.object([
+      "Partial": .bool(isPartial), "PartialMinutes": starts, "Jobs": .array(entries.map(\.json)),
+    ]).text()
   }
 }
 

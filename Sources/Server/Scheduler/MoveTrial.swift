@@ -29,7 +29,7 @@ public struct MoveTrial {
   /// The result of one migration.
   public enum Outcome: Sendable {
     case placed(on: RecordID<NodeProfile>)
-    /// Why no node takes the successor, as in `needs 4096 MB of memory, the emptiest node nas1 has 2900 MB free`.
+    /// Why no node takes the successor, as in `needs 4096 MB of memory, the emptiest host nas1 has 2900 MB free`.
     case unplaced(String)
   }
 

@@ -109,7 +109,8 @@ import Workload
       "GET /ok \u{1B}[32m200\u{1B}[0m", "GET /fail \u{1B}[1;31m500\u{1B}(B\u{1B}[m", "", "\u{1B}]0;unended",
       "GET \u{1B}]8;;http://x\u{1B}\\/fail\u{1B}]8;;\u{7} 500", "GET /fail 500\r", "cut \u{1B}[3", "\u{1B}[0m",
     ]
-    #expect(lines.map(\.asShown) == ["GET /ok 200", "GET /fail 500", "", "", "GET /fail 500", "GET /fail 500", "cut ", ""])
+    #expect(
+      lines.map(\.asShown) == ["GET /ok 200", "GET /fail 500", "", "", "GET /fail 500", "GET /fail 500", "cut ", ""])
     try write([(10, lines.joined(separator: "\n"))], of: allocation(1))
     let failed = [lines[1], lines[4], "GET /fail 500"]
     let cases = ["GET /fail 500": failed, "l 50+$": failed, "31m": [], "^$": [lines[2], lines[3], lines[7]]]

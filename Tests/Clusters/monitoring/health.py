@@ -238,7 +238,7 @@ def logs(server, name="chat", change=str):
     def lines(*options):
         """Other parts lose nodes, of which a search warns."""
         process = server.begin(command, ["job", "logs", *options, name])
-        return process, (line for line in process.stdout if not line.startswith("Warning: Node "))
+        return process, (line for line in process.stdout if not line.startswith("Warning: Host "))
 
     def words(*options):
         return [line.split()[-1] for line in lines(*options)[1]]

@@ -80,7 +80,7 @@ import Workload
     scene.cluster.cause = "bootstrap_expect is 3 here but not on s2"
     #expect(scene.diagnostic.cause == "bootstrap_expect is 3 here but not on s2. Joining fails.")
     servers(.ready, 3, of: 3)
-    #expect(scene.said == ["warning Cluster: There is no node yet, so no job can run."])
+    #expect(scene.said == ["warning Cluster: There is no host yet, so no job can run."])
   }
 
   @Test mutating func `a later word about the servers replaces the earlier one`() {
@@ -124,7 +124,7 @@ import Workload
 
   @Test mutating func `many nodes that are down are one verdict`() throws {
     for number in 1...8 { try scene.node("n\(number)") { $0.status = Node.down } }
-    #expect(scene.said == ["warning Nodes: 8 of 9 nodes are down. They are n1, n2, n3, n4, n5 and 3 more."])
+    #expect(scene.said == ["warning Hosts: 8 of 9 hosts are down. They are n1, n2, n3, n4, n5 and 3 more."])
   }
 
   @Test mutating func `a node's row sums what has not ended`() throws {

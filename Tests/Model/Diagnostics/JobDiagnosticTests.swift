@@ -38,11 +38,11 @@ import Workload
     #expect(remedy?.hasPrefix(special[gap] ?? "Correct the name") == true)
   }
 
-  @Test mutating func `a job that does not fit says what the emptiest node lacks`() {
-    block(2, cause: "needs 4096 MB of memory, the emptiest node pi1 has 1024 MB free")
+  @Test mutating func `a job that does not fit says what the emptiest host lacks`() {
+    block(2, cause: "needs 4096 MB of memory, the emptiest host pi1 has 1024 MB free")
     #expect(
       scene.said == [
-        "error api: None of the 2 instances can be placed. Needs 4096 MB of memory, the emptiest node pi1 has "
+        "error api: None of the 2 instances can be placed. Needs 4096 MB of memory, the emptiest host pi1 has "
           + "1024 MB free."
       ])
     #expect(scene.diagnostic.remedy.hasPrefix("Ask for less memory, stop other jobs, or add a host."))
@@ -95,9 +95,9 @@ import Workload
   @Test mutating func `a system job counts nodes`() throws {
     try scene.job("agent", #""Type":"system","#)
     block(1, cause: "")
-    #expect(scene.diagnostic.summary == "It cannot be placed on any node.")
+    #expect(scene.diagnostic.summary == "It cannot be placed on any host.")
     scene.allocation(.running)
-    #expect(scene.diagnostic.summary == "It cannot be placed on 1 of 2 nodes.")
+    #expect(scene.diagnostic.summary == "It cannot be placed on 1 of 2 hosts.")
   }
 
   @Test mutating func `with nothing to go back to, the crash is the verdict`() {
@@ -205,7 +205,7 @@ import Workload
     var metric = PlacementMetric()
     (metric.nodesEvaluated, metric.nodesFiltered, metric.constraintFiltered) = (1, 1, ["missing drivers": 1])
     scene.evaluation(.complete) { $0.failedGroups = ["main": metric] }
-    #expect(scene.diagnostic.remedy.hasSuffix("This run does not wait for such a node."))
+    #expect(scene.diagnostic.remedy.hasSuffix("This run does not wait for such a host."))
     try scene.job("sweep/periodic-2", #""Type":"sysbatch","ParentID":"sweep","#)
     scene.allocation(.complete, [.started(9), .exited(8, 0)])
     #expect(scene.said == [])

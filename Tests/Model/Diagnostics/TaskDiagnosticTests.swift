@@ -295,7 +295,7 @@ import Workload
     #expect(scene.diagnostic.remedy.hasPrefix(remedy))
   }
 
-  @Test(arguments: [(0, "depends_on"), (3, "command or environment of")])
+  @Test(arguments: [(0, "restart:"), (3, "command or environment of")])
   func `the remedy for a Compose service names keys of its file`(code: Int, key: String) throws {
     var scene = scene
     var source = JobSource()

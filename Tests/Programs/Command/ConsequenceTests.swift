@@ -40,7 +40,7 @@ import Testing
     (mounts(#", "Sticky": true"#), withTwin, "Job db cannot move: its volume pgdata is on cedar"),
     (mounts(#", "PerAlloc": true"#), withTwin, "its volume pgdata[1] is on cedar"),
     (mounts(), withTwin, "Job db will get another volume named pgdata, on ash. Its data stays on cedar."),
-    (#""Count": 2"#, #""SchedulingEligibility": "ineligible""#, "no other node takes work"),
+    (#""Count": 2"#, #""SchedulingEligibility": "ineligible""#, "no other host takes work"),
     (#""Constraints": [{"LTarget": "${node.unique.name}", "Operand": "="}]"#, eligible, "a constraint ties it"),
     (#""Count": 1"#, eligible, "Job db has one instance"),
   ])
@@ -72,7 +72,7 @@ import Testing
     try place(group: #""Count": 2"#, ash: Self.eligible)
     agent.answers["/v1/job/db/plan"] = ["FailedTGAllocs": ["main": ["NodesFiltered": 2]]]
     agent.run("node drain -enable -detach \(Self.cedar)", typed: "n")
-    #expect(agent.errors.contains("Job db cannot move: no other node meets") && agent.writes.isEmpty)
+    #expect(agent.errors.contains("Job db cannot move: no other host meets") && agent.writes.isEmpty)
   }
 
   @Test(arguments: [

@@ -27,39 +27,39 @@ import Workload
     #expect((text == nil) == (check == "http"))
   }
 
-  @Test func `a resource shortage names the emptiest node`() throws {
+  @Test func `a resource shortage names the emptiest host`() throws {
     let nodes: JSONValue = ["nas1": ["mem": 6996], "pi": ["mem": 1000], "box": ["mem": 4100]]
-    let text = "2 of 3 placed; needs 4096 MB of memory, the emptiest node nas1 has 2900 MB free"
+    let text = "2 of 3 placed; needs 4096 MB of memory, the emptiest host nas1 has 2900 MB free"
     #expect(try answer(nodes, [:]) == text)
   }
 
   @Test func `a system job is explained by a node on which it has failed`() throws {
     let text = try answer(["big": ["mem": 64000], "pi": ["mem": 1000]], ["Count": 1], job: ["Type": "system"])
-    #expect(text?.hasSuffix("node pi has 1000 MB free") == true)
+    #expect(text?.hasSuffix("host pi has 1000 MB free") == true)
   }
 
   @Test func `several resources can be short`() throws {
-    let lacks = "needs 4096 MB of memory and 100 MHz, the emptiest node pi has 1000 MB and 50 MHz free"
+    let lacks = "needs 4096 MB of memory and 100 MHz, the emptiest host pi has 1000 MB and 50 MHz free"
     #expect(try answer(["pi": ["mem": 1000, "cpu": 50]], [:]) == "none of 3 placed; " + lacks)
   }
 
   private static let missing: [(group: JSONValue, text: String)] = [
     (
       ["Constraints": [["LTarget": "${attr.kernel.name}", "Operand": "=", "RTarget": "windows"]]],
-      #"needs ${attr.kernel.name} = windows, the best-fitting node a has "linux""#
+      #"needs ${attr.kernel.name} = windows, the best-fitting host a has "linux""#
     ),
     (
       ["task": ["Driver": "docker"]],
-      #"needs the driver "docker", which is missing or not healthy on the best-fitting node a"#
+      #"needs the driver "docker", which is missing or not healthy on the best-fitting host a"#
         + "; start the engine there ('nomad node status -verbose' shows what is wrong)"
     ),
     (
       ["Volumes": ["v": ["Name": "v", "Type": "host", "Source": "data"]]],
-      #"needs the host volume "data", which the best-fitting node a lacks or offers read-only"#
+      #"needs the host volume "data", which the best-fitting host a lacks or offers read-only"#
     ),
     (
       ["Networks": [["Mode": "cni/x"]]],
-      #"needs a network of mode "cni/x", the best-fitting node a offers none"#
+      #"needs a network of mode "cni/x", the best-fitting host a offers none"#
     ),
   ]
 
@@ -70,12 +70,12 @@ import Workload
 
   @Test func `a port in use is named`() throws {
     let text = try answer(["a": ["mem": 64000]], ["Networks": [["ReservedPorts": [["Label": "http", "Value": 80]]]]])
-    #expect(text == "1 of 3 placed; port 80 (\"http\") is taken on the best-fitting node a")
+    #expect(text == "1 of 3 placed; port 80 (\"http\") is taken on the best-fitting host a")
   }
 
   @Test func `allocations that need distinct hosts run out of them`() throws {
     let text = try answer(["a": [:], "b": [:]], ["Constraints": [["Operand": "distinct_hosts", "RTarget": "true"]]])
-    #expect(text == "2 of 3 placed; needs distinct hosts, and every suitable node already has an allocation")
+    #expect(text == "2 of 3 placed; needs distinct hosts, and every suitable host already has an instance")
   }
 
   @Test func `an update that does not fit never blames the allocation that it would replace`() throws {
@@ -87,13 +87,13 @@ import Workload
     let player = try Player(["nodes": ["a": ["mem": 1000]]])
     try player.play(["run": job(memory: 600)])
     let text = try player.dryRun(Job(job(memory: 1200))).placementFailures.first?.description
-    #expect(text == "none of 1 placed; needs 1200 MB of memory, the emptiest node a has 1000 MB free")
+    #expect(text == "none of 1 placed; needs 1200 MB of memory, the emptiest host a has 1000 MB free")
   }
 
   @Test func `the absence of nodes is explained`() throws {
-    #expect(try answer([:], [:]) == "none of 3 placed; no node has joined yet")
+    #expect(try answer([:], [:]) == "none of 3 placed; no host has joined yet")
     let text = try answer(["a": [:]], [:], job: ["Datacenters": ["dc7"], "NodePool": "gpu"])
-    #expect(text == "none of 3 placed; there is no node in the datacenter \"dc7\" and the node pool \"gpu\"")
+    #expect(text == "none of 3 placed; there is no host in the datacenter \"dc7\" and the node pool \"gpu\"")
   }
 
   @Test func `a node that is down is blamed before the constraint that only it meets`() throws {
@@ -103,7 +103,7 @@ import Workload
       "TaskGroups": [["Name": "g", "Tasks": [["Name": "t", "Driver": "exec"]]]],
     ]
     let plan = player.dryRun(try Job(job))
-    let cause = "the node a meets its constraints, but is down or disconnected"
+    let cause = "the host a meets its constraints, but is down or disconnected"
     let metric = try #require(plan.evaluation.failedGroups["g"])
     #expect([metric.reason, metric.cause, metric.unavailableNode] == ["none of 1 placed; " + cause, cause, "a"])
   }
@@ -117,6 +117,6 @@ import Workload
       ["Name": "g", "Tasks": [["Name": "t", "Driver": "exec", "Resources": ["CPU": 100, "MemoryMB": 300]]]]
     ]
     let text = player.dryRun(try Job(large)).placementFailures.first?.description
-    #expect(text == "none of 1 placed; the node a has room, but is marked as ineligible")
+    #expect(text == "none of 1 placed; the host a has room, but is marked as ineligible")
   }
 }

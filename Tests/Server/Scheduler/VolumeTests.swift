@@ -75,7 +75,7 @@ import Workload
     #expect(try plan(job(count: 1, ["Sticky": true])).nodes == ["b"])
     player.cluster.change("b") { $0.isEligible = false }
     let (nodes, answer) = try plan(job(count: 2, ["Sticky": true]))
-    #expect(nodes.isEmpty && answer.hasSuffix("the node b has room, but is marked as ineligible"))
+    #expect(nodes.isEmpty && answer.hasSuffix("the host b has room, but is marked as ineligible"))
     claim("a")
     #expect(try plan(job(count: 2, ["Sticky": true])).nodes == ["a"])
   }

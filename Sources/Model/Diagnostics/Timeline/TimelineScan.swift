@@ -222,7 +222,9 @@ public struct TimelineScan: Sendable {
     }
     entry.severity = Diagnostic.Severity.warning.rawValue
     // The registration that tells of the boot may have ended the silence just before.
-    let before = earlier.reversed().drop { $0.time.wall.unixMilliseconds >= entry.until - 1000 && !silences.contains($0.message) }
+    let before = earlier.reversed().drop {
+      $0.time.wall.unixMilliseconds >= entry.until - 1000 && !silences.contains($0.message)
+    }
     let start = before.prefix { silences.contains($0.message) }.last?.time.wall.unixMilliseconds ?? entry.until
     if (0...rebootLengthMax).contains(entry.until - start) { entry.at = start }
   }

@@ -162,7 +162,7 @@ struct ImpactWarnings {
     func cannotMove(_ reason: String) -> String {
       "\(subject) cannot move: \(reason). Its instances there stay down until \(node) is eligible again."
     }
-    if others.isEmpty { return cannotMove("no other node takes work") }
+    if others.isEmpty { return cannotMove("no other host takes work") }
     var volumeWarning: String?
     for volume in group.volumes.map(\.value) where volume.type == "host" {
       // For `web.app[2]` this is `2]`, including the closing bracket.
@@ -180,7 +180,7 @@ struct ImpactWarnings {
       $0.leftTarget.contains(".unique.") && ["=", "==", "is"].contains($0.operand)
     }
     if isPinned { return cannotMove("a constraint ties it to \(node)") }
-    if !fitsElsewhere { return cannotMove("no other node meets its constraints and has room") }
+    if !fitsElsewhere { return cannotMove("no other host meets its constraints and has room") }
     if volumeWarning == nil, here > 1, here == (group.count ?? 0), group.migrate.maxParallel >= here {
       return "\(subject) moves all its instances at once, as its migrate block allows, and is down meanwhile."
     }
@@ -260,7 +260,7 @@ struct ImpactWarnings {
       case "single-node-writer" where volume.type == "csi":
         "The volume \(volume.source) allows one writer, so no further instance of group \(name) can be placed."
       case "", "single-node-writer":
-        "Instances of group \(name) on one node all write to the volume \(volume.source), which corrupts a database."
+        "Instances of group \(name) on one host all write to the volume \(volume.source), which corrupts a database."
       case "single-node-single-writer":
         "The volume \(volume.source) allows one writer, so each further instance of group \(name) waits for a volume "
           + "of that name on another node."

@@ -70,7 +70,8 @@ struct UsageText {
       ["Requests", "Errors"].map { name in row(name, mean: sum { $0.amount(name) } / minutes, unit: "/min") }
       + [row("Latency", mean: sum { $0.amount("Latency") * $0.amount("Requests") } / timed, unit: " ms")]
     let partial = points.last { $0.flag("IsPartial") }.map { Self.time($0.integer("At")) }
-    return Self.layOut("Ingress", rows) + (partial.map { "\nSome requests were not counted, last at about \($0)" } ?? "")
+    return Self.layOut("Ingress", rows)
+      + (partial.map { "\nSome requests were not counted, last at about \($0)" } ?? "")
   }
 
   private static func layOut(_ title: String, _ rows: [[String]]) -> String {

@@ -65,7 +65,7 @@ extension PlacementMetric {
 }
 
 extension PlacementFailure: CustomStringConvertible {
-  /// `2 of 3 placed; needs 4096 MB of memory, the emptiest node nas1 has 2900 MB free`
+  /// `2 of 3 placed; needs 4096 MB of memory, the emptiest host nas1 has 2900 MB free`
   public var description: String {
     // A system job that suits no node has no count.
     if wanted == 0 { return "none placed; \(reason)" }
@@ -79,18 +79,18 @@ extension PlacementFailure.Reason: CustomStringConvertible {
     case .amounts(let amounts, let node):
       let needed = amounts.map { "\($0.needed) \($0.unit)" }.joined(separator: " and ")
       let free = amounts.map { "\($0.free) \($0.unit.prefix { $0 != " " })" }.joined(separator: " and ")
-      return "needs \(needed), the emptiest node \(node) has \(free) free"
+      return "needs \(needed), the emptiest host \(node) has \(free) free"
     case .filterReason(let filterReason, let node): return Self.text(filterReason, node)
     case .idle(let unavailability, let node):
-      return "the node \(node) has room, but \(unavailability.rawValue)"
+      return "the host \(node) has room, but \(unavailability.rawValue)"
     case .noNodes(let datacenters, let pool): return Self.text(datacenters, pool)
-    case .lost(let node): return "the node \(node) meets its constraints, but is down or disconnected"
-    case .allDown: return "no node is up"
+    case .lost(let node): return "the host \(node) meets its constraints, but is down or disconnected"
+    case .allDown: return "no host is up"
     case .tooLarge(let allocations):
       return "the records of \(allocations) more allocations would exceed \(PlacementBudget.megabytesMax) MB; "
         + "lower count or canary, or shorten the job's names and constraints"
     case .tooSlow:
-      return "comparing the job with all nodes takes too much work; have fewer groups that do not fit, and fewer or "
+      return "comparing the job with all hosts takes too much work; have fewer groups that do not fit, and fewer or "
         + "simpler constraints, affinities and spreads"
     }
   }
@@ -103,11 +103,11 @@ extension PlacementFailure.Reason: CustomStringConvertible {
     }
     if pool != "default", pool != "all" { locations.append("the node pool \"\(pool)\"") }
     return locations.isEmpty
-      ? "no node has joined yet" : "there is no node in " + locations.joined(separator: " and ")
+      ? "no host has joined yet" : "there is no host in " + locations.joined(separator: " and ")
   }
 
   private static func text(_ filterReason: FilterReason, _ node: String) -> String {
-    let nearest = "the best-fitting node \(node)"
+    let nearest = "the best-fitting host \(node)"
     switch filterReason {
     case .condition(let text, nil) where text.hasPrefix("${attr.plugins.cni.version."):
       return "needs a bridge network, \(nearest) lacks the CNI plugins (package containernetworking-plugins) or root"
@@ -127,7 +127,7 @@ extension PlacementFailure.Reason: CustomStringConvertible {
     case .dynamicVolume(let name, let problem):
       return "needs the host volume \"\(name)\", which on \(nearest) \(text(problem))"
     case .storage(let id, let problem): return "needs the CSI volume \"\(id)\", \(problem.explanation(on: nearest))"
-    case .distinctHosts: return "needs distinct hosts, and every suitable node already has an allocation"
+    case .distinctHosts: return "needs distinct hosts, and every suitable host already has an instance"
     case .distinctProperty(let name, let value, let allocations):
       return "needs distinct values of \(name), and \(allocations) allocations run where it is \"\(value)\""
     case .missingProperty(let name): return "needs distinct values of \(name), and \(nearest) does not have it"

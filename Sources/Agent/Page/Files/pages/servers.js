@@ -19,7 +19,7 @@ function seat(server, cluster, health) {
   const isWell = server.IsReachable;
   const role = server.IsLeader ? 'Leader' : server.IsVoter ? 'Voter' : cluster.Voters ? 'Not voting' : 'Waiting';
   return h('li.card.seat', {key: `${server.Name} ${server.Address}`},
-    h('header', icon('nodes'), h('h2', server.Name), tag(role, server.IsLeader && 'busy')),
+    h('header', icon('hosts'), h('h2', server.Name), tag(role, server.IsLeader && 'busy')),
     h('p', status(isWell ? 'good' : server.Status === 'left' ? 'idle' : 'bad',
       isWell || server.Status === 'left' ? capital(server.Status) : 'Unreachable'), h('code', server.Address)),
     server.NomaddVersion && facts([['Version', `nomadd ${server.NomaddVersion}`]]),
@@ -55,7 +55,7 @@ export function servers() {
     h('ul.tiles', {'aria-label': 'Servers'},
       cluster.Servers.map(server => seat(server, cluster, healths?.find(each => each.Address === server.Address))),
       Array.from({length: awaited}, () => h('li.card.seat.awaited',
-        h('header', icon('nodes'), h('h2', 'Another server')), h('p', status('busy', 'Expected'))))),
+        h('header', icon('hosts'), h('h2', 'Another server')), h('p', status('busy', 'Expected'))))),
     !cluster.Servers.length && cluster.Present > 0 && hidden('agent:read or node:read'),
     command('nomad operator quorum'),
   ];

@@ -96,11 +96,11 @@ export const restartJob = job => ({
 });
 
 export const scaleGroup = (job, group) => ({
-  label: 'Scale', title: `Scale ${job.TaskGroups.length > 1 ? `the group ${group.Name} of ` : ''}${job.ID}`,
+  label: 'Scale', title: `Scale ${job.TaskGroups.length > 1 ? `${group.Name} of ` : ''}${job.ID}`,
   done: `${job.ID} is being scaled.`,
   needs: submit(job, 'scale-job'), values: {count: group.Count}, asks: true,
-  effect: () => `The group now has ${plural(group.Count, 'instance')}. The job's file keeps its own count, which ` +
-    'returns when the file is run again.',
+  effect: () => `It now has ${plural(group.Count, 'instance')}. The file keeps its own count, which returns when the ` +
+    'file is deployed again.',
   warnings: ({count}) => ofScaling(group, Number(count)),
   fields: values => field('Instances', values, 'count',
     {type: 'number', min: group.Scaling?.Min ?? 0, max: group.Scaling?.Max, required: true, autofocus: true}),

@@ -44,7 +44,7 @@ function matches(text) {
   const all = [
     ...Jobs.map(job => ({name: job.ID, kind: 'jobs', note: job.Namespace, href: () => jobLink(job)})),
     ...Nodes.map(({ID, Name, Address}) =>
-      ({name: Name, kind: 'nodes', note: Address, also: Address, href: () => nodeLink(ID)})),
+      ({name: Name, kind: 'hosts', note: Address, also: Address, href: () => nodeLink(ID)})),
     ...PLACES.map(({name, paths}) => ({name, kind: name.toLowerCase(), href: () => link(paths[0])})),
     {name: 'Run a job', kind: 'plus', href: () => link('jobs/run')},
     ...Jobs.flatMap(job => job.Services.map(({Name, Address}) =>
