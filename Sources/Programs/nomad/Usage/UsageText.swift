@@ -89,7 +89,8 @@ struct UsageText {
       guard place >= 0, place < Double(columns) else { continue }
       peaks[Int(place)] = max(peaks[Int(place)] ?? 0, point.amount(name))
     }
-    let highest = peaks.reduce(0) { max($0, $1 ?? 0) }
+    // A tenth of a core is the least, so that an idle task does not look busy.
+    let highest = peaks.reduce(name == "CPUPeak" ? 0.1 : 0) { max($0, $1 ?? 0) }
     let (top, blocks) = (top <= 2 * highest ? max(top, highest) : highest, Array("▁▂▃▄▅▆▇█"))
     return String(peaks.map { peak in peak.map { blocks[top > 0 ? Int(($0 / top * 7).rounded()) : 0] } ?? "·" })
   }
