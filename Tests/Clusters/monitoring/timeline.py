@@ -184,7 +184,7 @@ def test_two_days_later(options):
     show("cluster", "ash was rebooted", "fatal: SMTP_URL is not set", "commit 4f2a9c1e", "Its limit is 32 MB.")
     browser.until(lambda: browser.hit(browser.driver.find_element("partial link text", "ran out of memory")))
     show("leak", "Its limit is 32 MB.", "cache has")
-    expect_in(browser.path(), "jobs/worker@default/history?since=", "&until=")
+    expect_in(browser.path(), "jobs/worker@default/history?task=main&since=", "&until=")
     browser.go("jobs/shop@default/history?since=7d")
     show("release", "was reverted to version 0", "interrupted by a reboot of ash")
     browser.click("Releases")

@@ -54,6 +54,15 @@ def drain_says(browser, cluster, sentence):
 
 
 @CHECKS.add
+def no_port(browser, cluster, folder):
+    """A service without a port shows only its address"""
+    run(cluster.ash, job_file("bare", group='service {\n name = "bare"\n provider = "nomad"\n address = "10.1.2.3"\n}'))
+    browser.open(cluster.ash, "services")
+    browser.until(lambda: expect(browser.text("td .place"), "10.1.2.3"))
+    cluster.ash.ask("job/bare?purge=true", method="DELETE")
+
+
+@CHECKS.add
 def data(browser, cluster, folder):
     """A drain, a second volume of one name and a deletion name the job and the data that they touch"""
     ash = cluster.ash
