@@ -101,9 +101,10 @@ def test_timeline(options):
     name = wait("an instance", lambda: running(site.agent, "shop"))[0]["NodeName"]
     host, other = sorted(site.clients, key=lambda each: each.name != name)
     site.reboot(host)
-    site.says(f"timeline -node={name}", f"{name} was rebooted", f"shop was interrupted by a reboot of {name}")
+    site.says(f"timeline -node={name}", f"{name} was rebooted", "Interrupted: shop.")
+    site.says("job timeline shop", f"shop was interrupted by a reboot of {name}")
     site.ask(f"node/{site.node_id(name)}/drain", {"DrainSpec": {"Deadline": 60 * 10**9}})
-    site.says("job timeline shop", f"moved from {name} to {other.name}", "Its node was drained.")
+    site.says("job timeline shop", f"moved from {name} to {other.name}", "Its host was drained.")
 
     # A problem begins under one leader, and ends under the next.
     site.release(job_file("huge", SERVES, memory=99999), anna)
@@ -183,7 +184,7 @@ def test_two_days_later(options):
     show("cluster", "ash was rebooted", "fatal: SMTP_URL is not set", "commit 4f2a9c1e", "Its limit is 32 MB.")
     browser.until(lambda: browser.hit(browser.driver.find_element("partial link text", "ran out of memory")))
     show("leak", "Its limit is 32 MB.", "cache has")
-    expect_in(browser.path(), "jobs/worker@default/history?since=", "&until=")
+    expect_in(browser.path(), "jobs/worker@default/history?task=main&since=", "&until=")
     browser.go("jobs/shop@default/history?since=7d")
     show("release", "was reverted to version 0", "interrupted by a reboot of ash")
     browser.click("Releases")

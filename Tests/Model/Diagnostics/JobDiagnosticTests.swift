@@ -38,14 +38,14 @@ import Workload
     #expect(remedy?.hasPrefix(special[gap] ?? "Correct the name") == true)
   }
 
-  @Test mutating func `a job that does not fit says what the emptiest node lacks`() {
-    block(2, cause: "needs 4096 MB of memory, the emptiest node pi1 has 1024 MB free")
+  @Test mutating func `a job that does not fit says what the emptiest host lacks`() {
+    block(2, cause: "needs 4096 MB of memory, the emptiest host pi1 has 1024 MB free")
     #expect(
       scene.said == [
-        "error api: None of the 2 instances can be placed. Needs 4096 MB of memory, the emptiest node pi1 has "
+        "error api: None of the 2 instances can be placed. Needs 4096 MB of memory, the emptiest host pi1 has "
           + "1024 MB free."
       ])
-    #expect(scene.diagnostic.remedy.hasPrefix("Ask for less memory, stop other jobs, or add a node."))
+    #expect(scene.diagnostic.remedy.hasPrefix("Ask for less memory, stop other jobs, or add a host."))
     scene.evaluation(.complete)
     #expect(scene.said == [])
   }
@@ -55,8 +55,8 @@ import Workload
     block(1, cause: "")
     #expect(
       scene.said == [
-        "warning api: 1 of 2 instances cannot be placed. Memory is exhausted on 2 nodes; \"missing drivers\" rules "
-          + "out 1 node."
+        "warning api: 1 of 2 instances cannot be placed. Memory is exhausted on 2 hosts; \"missing drivers\" rules "
+          + "out 1 host."
       ])
   }
 
@@ -95,9 +95,9 @@ import Workload
   @Test mutating func `a system job counts nodes`() throws {
     try scene.job("agent", #""Type":"system","#)
     block(1, cause: "")
-    #expect(scene.diagnostic.summary == "It cannot be placed on any node.")
+    #expect(scene.diagnostic.summary == "It cannot be placed on any host.")
     scene.allocation(.running)
-    #expect(scene.diagnostic.summary == "It cannot be placed on 1 of 2 nodes.")
+    #expect(scene.diagnostic.summary == "It cannot be placed on 1 of 2 hosts.")
   }
 
   @Test mutating func `with nothing to go back to, the crash is the verdict`() {
@@ -191,8 +191,8 @@ import Workload
   }
 
   @Test(arguments: [
-    ("disk=high,volume=full,name=pg", "The volume pg is full."), ("disk=full,engine=full", "The node's disk is full."),
-    ("disk=high,engine=full", "Docker's disk is full."), ("disk=high,writes=full", "The node's disk is read-only."),
+    ("disk=high,volume=full,name=pg", "The volume pg is full."), ("disk=full,engine=full", "The host's disk is full."),
+    ("disk=high,engine=full", "Docker's disk is full."), ("disk=high,writes=full", "The host's disk is read-only."),
   ])
   mutating func `the gravest trouble of a node's disks is named`(pressure: String, summary: String) throws {
     try scene.node("pi2") { $0.attributes = Encoded([Pressure.attribute: pressure]) }
@@ -205,7 +205,7 @@ import Workload
     var metric = PlacementMetric()
     (metric.nodesEvaluated, metric.nodesFiltered, metric.constraintFiltered) = (1, 1, ["missing drivers": 1])
     scene.evaluation(.complete) { $0.failedGroups = ["main": metric] }
-    #expect(scene.diagnostic.remedy.hasSuffix("This run does not wait for such a node."))
+    #expect(scene.diagnostic.remedy.hasSuffix("This run does not wait for such a host."))
     try scene.job("sweep/periodic-2", #""Type":"sysbatch","ParentID":"sweep","#)
     scene.allocation(.complete, [.started(9), .exited(8, 0)])
     #expect(scene.said == [])

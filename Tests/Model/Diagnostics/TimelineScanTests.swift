@@ -20,7 +20,7 @@ import Workload
 
   @Test mutating func `versions say what they did, and a release has its commit but no values of settings`() throws {
     try scene.job("api", count: 3, version: 1)
-    try scene.job("api", count: 3, version: 2, #""Meta":{"password":"hunter2"},"#)
+    try scene.job("api", count: 3, version: 2, #""Meta":{"nomadd_image":"a@b","password":"hunter2","user":"a"},"#)
     try scene.job("api", count: 3, version: 3)
     try scene.job("api", count: 3, version: 4, #""Stop":true,"#)
     try scene.job("api", count: 3, version: 5)
@@ -31,8 +31,8 @@ import Workload
     scan.add(versions: versions) { $0 == 2 ? source : nil }
     #expect(
       said.reversed() == [
-        "api | was released", "api | was scaled from 1 to 3", "api | was released | Changed: Meta[password].",
-        "api | was reverted to version 1 | Changed: Meta[password].", "api | was stopped", "api | was started again",
+        "api | was released", "api | was scaled from 1 to 3", "api | was released | Changed: build and meta.",
+        "api | was reverted to version 1 | Changed: build and meta.", "api | was stopped", "api | was started again",
       ])
     #expect(scan.entries.map(\.commit) == ["", "", "", "0123abcd", "", ""])
   }
@@ -55,7 +55,7 @@ import Workload
     try scene.job("api", version: 1)
     scene.allocation(.running)
     for old in scene.allocations.prefix(2) { scan.add(scene.allocations[2], replacing: old, on: scene.nodes[0]) }
-    #expect(said == ["api | moved from pi1 to pi2 | Its node was down."])
+    #expect(said == ["api | moved from pi1 to pi2 | Its host was down."])
   }
 
   @Test mutating func `a reboot is in the timeline of the jobs that ran on the node`() {
@@ -66,6 +66,47 @@ import Workload
     scan.add(node) { [all = scene.allocations] in all }
     #expect(said == ["pi1 | was rebooted", "api | was interrupted by a reboot of pi1"])
     #expect(scan.entries.map(\.scope) == ["nodes", "jobs/default"])
+  }
+
+  /// What a reader gets of the scan and of `more`, the oldest first.
+  private func read(_ more: [TimelineEntry], job: String = "") -> [String] {
+    var answer = TimelineExchange()
+    answer.entries = (scan.entries + more).filter { job.isEmpty || $0.jobID == job }
+    let entries = Timeline([answer], to: TimelineQuery(), now: Scene.now.unixMilliseconds).entries.reversed()
+    return entries.map { [$0.subject, $0.text, $0.author, $0.detail].filter { !$0.isEmpty }.joined(separator: " | ") }
+  }
+
+  private func problem(_ text: String, from start: Int64, to end: Int64, on node: String = "", job: String = "api")
+    -> TimelineEntry
+  {
+    var entry = TimelineEntry(.problem, key: text, at: Scene.ago(start).unixMilliseconds, scope: "")
+    (entry.until, entry.text, entry.nodeID, entry.jobID) = (Scene.ago(end).unixMilliseconds, text, node, job)
+    return entry
+  }
+
+  @Test mutating func `a planned reboot is one entry with its author, and hides nothing else`() {
+    scene.allocation(.running)
+    var node = scene.nodes[0]
+    let events: [(String, Int64)] = [
+      (NodeEvent.markedIneligible, 900), (NodeEvent.stoppedAnswering, 870), (NodeEvent.rebooted, 800),
+      (NodeEvent.answersAgain, 799), (NodeEvent.markedEligible, 798), (NodeEvent.drainSet, 790),
+      (NodeEvent.stoppedAnswering, 60), (NodeEvent.heartbeatMissed, 50), (NodeEvent.rebooted, 10),
+    ]
+    for (message, age) in events { node.append(NodeEvent(message, at: Scene.ago(age)), at: UInt64(1000 - age)) }
+    let planned = TimelineScan.PlannedReboot(from: Scene.ago(900), until: Scene.now, author: "anna")
+    scan.add(node, planned: planned) { [all = scene.allocations] in all }
+    let problems = [
+      problem("stalled", from: 795, to: 780, on: "\(node.id)"), problem("unplaced", from: 880, to: 790),
+      problem("server down", from: 860, to: 795, job: ""), problem("lasting", from: 850, to: 500, on: "\(node.id)"),
+      problem("elsewhere", from: 840, to: 830, on: "other"), problem("unrelated", from: 830, to: 820, job: "mail"),
+    ]
+    #expect(
+      read(problems) == [
+        "pi1 | was rebooted | anna | It was ordered with 'nomad node reboot'. Interrupted: api.", "lasting",
+        "elsewhere", "unrelated", "pi1 | began to drain", "pi1 | was rebooted | Interrupted: api.",
+      ])
+    let interruption = "api | was interrupted by a reboot of pi1"
+    #expect(read(problems, job: "api") == [interruption + " | anna", "lasting", "elsewhere", interruption])
   }
 
   @Test mutating func `a node that returns after it was forgotten joins a second time`() {

@@ -58,7 +58,14 @@ import Testing
     var loop = (0..<5).map { entry(.crash, "c\($0)", 100 + 10 * $0, 109 + 10 * $0) }
     for position in loop.indices { (loop[position].count, loop[position].place) = (30, "pi\(position % 2)") }
     let entries = timeline(loop + [entry(.crash, "late", 190)]).entries
-    #expect(entries.map(\.count) == [1, 150] && entries[1].place == "2 nodes" && entries[1].until == 149 * Self.minute)
+    #expect(entries.map(\.count) == [1, 150] && entries[1].place == "2 hosts" && entries[1].until == 149 * Self.minute)
+  }
+
+  @Test func `a move belongs to the reboot in whose turn it has happened`() {
+    var (first, second, move) = (entry(.node, "a", 110, 111), entry(.node, "b", 112, 114), entry(.move, "m", 113))
+    (first.rebootPart, first.nodeID, second.rebootPart, second.nodeID) = (.whole, "pi1", .whole, "pi2")
+    (move.rebootPart, move.jobID, move.formerNodeID, move.nodeID) = (.symptom, "web", "pi2", "pi1")
+    #expect(timeline([first, second, move]).entries.map(\.detail) == ["Moved: web.", ""])
   }
 
   @Test func `what does not fit is said`() {
@@ -67,8 +74,4 @@ import Testing
     #expect(cut.entries.map(\.key) == ["r114", "r113"] && omitted(from: cut) == [[100, 112]])
   }
 
-  @Test func `last words are a few plain lines`() {
-    let lines = ["a", "b", "c", "", "d", "\u{1B}[31mfatal\u{1B}[0m", "e", "d"]
-    #expect(LastWords(lines).lines == ["b", "c", "fatal", "e", "d"])
-  }
 }

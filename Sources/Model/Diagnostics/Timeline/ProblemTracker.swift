@@ -60,7 +60,7 @@ public struct ProblemTracker: Sendable {
       problem.entry.until = now
       problem.entry.isOngoing = false
       if problem.entry.scope == TimelineEntry.Scope.nodes, !knowsNode(problem.entry.nodeID) {
-        problem.entry.text += " This ended only because the node was removed from the cluster."
+        problem.entry.text += " This ended only because the host was removed from the cluster."
       }
       problems[key] = problem.writtenAt == nil ? nil : problem
       if problem.writtenAt != nil { due.append(problem.entry) }
@@ -73,7 +73,7 @@ extension Diagnostic {
   /// Whether this only tells of an event that has an entry of its own. How long it is shown is no duration of a fault.
   fileprivate var recallsEvent: Bool {
     switch kind {
-    case .outOfMemory, .nodeDraining: true
+    case .outOfMemory, .nodeDraining, .rebooting: true
     case .crashing, .deploymentFailed: severity != .error
     default: false
     }
@@ -96,6 +96,7 @@ extension TimelineEntry {
     namespace = diagnostic.namespace
     jobID = diagnostic.jobID
     nodeID = diagnostic.nodeID
+    task = diagnostic.task
     describe(diagnostic)
   }
 

@@ -14,7 +14,7 @@ export const PLACES = [
   {name: 'Overview', key: 'h', paths: ['']},
   {name: 'Jobs', key: 'j', paths: ['jobs', 'allocations', 'exec', 'evaluations', 'deployments']},
   {name: 'HTTPS', key: 't', paths: ['https']},
-  {name: 'Nodes', key: 'c', paths: ['clients', 'topology']},
+  {name: 'Hosts', key: 'c', paths: ['clients', 'topology']},
   {name: 'History', key: 'y', paths: ['history'], isFurther: true},
   {name: 'Servers', key: 's', paths: ['servers'], isFurther: true},
   {name: 'Services', key: 'e', paths: ['services', 'public'], isFurther: true},
@@ -44,7 +44,7 @@ function matches(text) {
   const all = [
     ...Jobs.map(job => ({name: job.ID, kind: 'jobs', note: job.Namespace, href: () => jobLink(job)})),
     ...Nodes.map(({ID, Name, Address}) =>
-      ({name: Name, kind: 'nodes', note: Address, also: Address, href: () => nodeLink(ID)})),
+      ({name: Name, kind: 'hosts', note: Address, also: Address, href: () => nodeLink(ID)})),
     ...PLACES.map(({name, paths}) => ({name, kind: name.toLowerCase(), href: () => link(paths[0])})),
     {name: 'Run a job', kind: 'plus', href: () => link('jobs/run')},
     ...Jobs.flatMap(job => job.Services.map(({Name, Address}) =>

@@ -125,7 +125,11 @@ function filter() {
 
 // The stream becomes an option of the command to copy, so a link must not choose it freely.
 const stream = () => ['stdout', 'stderr'].find(name => name === parameter('type')) ?? '';
-const sourceName = (job, source) => `${source.Name.slice(job.ID.length + 1)} ${source.Task}`;
+/** "app[0] main", or "web[0]" where the task is named as its group, as a service of a Compose file is. */
+function sourceName(job, {Name, Task}) {
+  const instance = Name.slice(job.ID.length + 1);
+  return instance.startsWith(`${Task}[`) ? instance : `${instance} ${Task}`;
+}
 const fullTime = line => line.time ? new Date(line.time).toISOString() : '-';
 const day = time => new Date(time).toDateString();
 
@@ -203,7 +207,7 @@ function searchProblems(found, consequence = '') {
   const reason = [404, 501].includes(found.error?.status) ? 'the leader runs Nomad'
     : found.error?.message.replace(/\.$/, '');
   return [
-    found.error && notice('bad', `The nodes were not searched: ${reason}. ${consequence} `,
+    found.error && notice('bad', `The hosts were not searched: ${reason}. ${consequence} `,
       found.error.status !== 400 && button(() => found.more(DRAWN_LINES), 'Try again')),
     texts.length > 0 && notice('warn', texts.length === 1 ? texts[0]
       : h('details', h('summary', `${texts.length} parts could not be searched`), texts.map(text => h('p', text)))),
@@ -307,9 +311,8 @@ export function pastLogs(job, {since, until: end}) {
     since: Math.round(since), until: Math.round(until), task: parameter('task'), type: stream(), grep,
     ignore_case: Boolean(grep),
   });
-  const tasks = [...new Set(job.TaskGroups?.flatMap(group => group.Tasks.map(task => task.Name)))];
   return section('Logs', null, h('.logs.past',
-    toolbar(job, view, found.lines, {tasks, found}),
+    toolbar(job, view, found.lines, {tasks: [], found}),
     searchProblems(found),
     until < end && notice('info', `These lines end with the event, at ${moment(until)}. `,
       button(() => setParameters({logs_until: ''}), 'Show later lines')),
