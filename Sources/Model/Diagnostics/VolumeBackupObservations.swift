@@ -145,13 +145,13 @@ public struct VolumeBackupObservations: Sendable {
   }
 
   private static func lost(_ history: VolumeHistory, on node: Node?, last: VolumeSnapshot) -> Diagnostic {
-    var diagnostic = diagnostic(.volumeLost, .error, history, "Its node is \(node == nil ? "gone" : "down").")
+    var diagnostic = diagnostic(.volumeLost, .error, history, "Its host is \(node == nil ? "gone" : "down").")
     diagnostic.cause = "Its last backup is from \(GoTime(unixSeconds: last.time.unixSeconds).text ?? "")"
     if let lostAt = node?.statusUpdatedAt, lostAt >= last.time.unixSeconds {
-      diagnostic.cause += ", \(GoDuration.text(.seconds(lostAt - last.time.unixSeconds))) before the node went down"
+      diagnostic.cause += ", \(GoDuration.text(.seconds(lostAt - last.time.unixSeconds))) before the host went down"
     }
     diagnostic.cause += "."
-    let words = "volume restore -node NODE" + (history.volume.config.plugin == "mkdir" ? "" : " -name NAME")
+    let words = "volume restore -node HOST" + (history.volume.config.plugin == "mkdir" ? "" : " -name NAME")
     let command = diagnostic.command(words, history.id.shortID)
     diagnostic.remedy =
       "Bring it back if you can. Otherwise switch it off, since its tasks may still run. Then '\(command)' goes on "

@@ -105,7 +105,7 @@ extension JobDiagnostics {
     let state = suggestReactivation(node, in: &diagnostic)
     diagnostic.cause = "Its volume \(volume) is on \(node.row.name), which \(state)."
     if node.row.status != Node.ready, let id = node.node.volumeIDs[volume] {
-      let restore = diagnostic.command("volume restore -node NODE", id.shortID)
+      let restore = diagnostic.command("volume restore -node HOST", id.shortID)
       diagnostic.remedy +=
         " If it is lost and the volume has a backup, switch it off and run '\(restore)'. A new volume would be empty."
     } else if let id = node.node.volumeIDs[volume] {
@@ -125,7 +125,7 @@ extension JobDiagnostics {
     if node.row.status != Node.ready {
       state = "is \(node.row.status)"
       diagnostic.remedy = "Bring \(name) back."
-      diagnostic.actions = [Diagnostic.Action(.node, "Node", "nomad node status \(id)")]
+      diagnostic.actions = [Diagnostic.Action(.node, "Host", "nomad node status \(id)")]
     } else if node.row.isDraining {
       state = "is draining"
       diagnostic.remedy = "Stop the drain, or make \(name) eligible after it."

@@ -76,6 +76,11 @@ struct ImpactWarnings {
           let volumes =
             job.taskGroups.first { $0.name == group }?.volumes.filter { $0.value.type != "csi" }.map(\.value.source)
             ?? []
+          if !volumes.isEmpty,
+            let step = siblings.first(where: { $0.isLiveAllocation && job.order.isStep($0.taskGroup) })
+          {
+            sentences.insert("\(Self.subject(of: allocation)) waits for the step \(step.taskGroup) before it stops.")
+          }
           let isMovable = !volumes.isEmpty && volumes.allSatisfy(dynamicNames.contains)
           if isMovable, call.flags.isGiven(.moveVolumes) {
             sentences.insert("\(Self.subject(of: allocation)) is down while the last changes to its volumes move.")
@@ -102,7 +107,7 @@ struct ImpactWarnings {
 
   /// The job's allocations on all nodes. Returns none, without a request, if no group has a count above one.
   private func instances(of job: JobView) throws(ClientError) -> [AllocationView] {
-    guard job.taskGroups.contains(where: { $0.count ?? 0 > 1 }) else { return [] }
+    guard job.taskGroups.contains(where: { $0.count ?? 0 > 1 }) || !job.order.isEmpty else { return [] }
     var client = client
     client.namespace = job.namespace
     return try client.list("/v1/job/\(job.id.percentEncoded())/allocations", of: AllocationView.self)

@@ -128,7 +128,7 @@ def static_volume(site):
 def lost_host(site):
     former = site.directory("db")
     site.two.kill()
-    site.says("Volume db: Its node is down.", "before the node went down", "nomad volume restore -node NODE")
+    site.says("Volume db: Its host is down.", "before the host went down", "nomad volume restore -node HOST")
     site.says("Bring two back. If it is lost and the volume has a backup")
     site.refuses("volume move db one", "is not ready")
     site.refuses("volume restore -yes -node one db", "two still answers")

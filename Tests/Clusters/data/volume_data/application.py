@@ -215,7 +215,7 @@ def a_host_that_answers_is_not_replaced_unless_forced(site):
     # Only the target can still reach it.
     cut = f"iptables -t raw -%s PREROUTING -s {site.server.address} -j DROP"
     home.run(cut % "I")
-    site.says("Its node is down", "switch it off")
+    site.says("Its host is down", "switch it off")
     expect_in(site.restore(backup, f"-node {other.name}", 1), f"Switch {home.name} off", f"{home.name} still answers")
     site.restore(backup, f"-node {other.name} -force -steps")
     site.client.is_served()

@@ -304,7 +304,7 @@ def end(browser, cluster, folder):
     wait("the database to stop", lambda: not running(cluster.ash, "db"))
     cluster.cedar.kill()
     browser.open(cluster.ash, "storage")
-    browser.sees("Node down", scope="table")
+    browser.sees("Host down", scope="table")
     browser.click("cedar")
     browser.click("Forget")
     browser.sees("The data of pgdata stays on cedar.", scope="dialog")

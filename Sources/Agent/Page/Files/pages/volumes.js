@@ -19,8 +19,8 @@ import {anchor, choice, command, facts, field, filterField, filtered, heading, h
 /** A volume's state is what its node last reported, so it stays ready when that node is lost. */
 function volumeStatus({State, NodeID}) {
   const node = State === 'ready' ? nodeRow(NodeID) : null;
-  if (node && node.Status !== 'ready') return status(node.Status === 'down' ? 'bad' : 'warn', `Node ${node.Status}`);
-  if (node?.IsSilent) return status('warn', 'Node not answering');
+  if (node && node.Status !== 'ready') return status(node.Status === 'down' ? 'bad' : 'warn', `Host ${node.Status}`);
+  if (node?.IsSilent) return status('warn', 'Host not answering');
   return status({ready: 'good', pending: 'busy'}[State] ?? 'warn', capital(State));
 }
 
@@ -36,12 +36,12 @@ const create = () => ({
   label: 'New volume', title: 'New volume', confirm: 'Create', done: 'The volume is being created.', asks: true,
   needs: capability({Namespace: '*'}, 'host-volume-create'),
   values: {Name: '', Namespace: proposedNamespace('host-volume-create'), NodeID: ''},
-  effect: () => 'A directory is made on a node. A job that names the volume runs there.',
+  effect: () => 'A directory is made on a host. A job that names the volume runs there.',
   warnings: ofCreating,
   fields: values => [
     field('Name', values, 'Name', {required: true, autofocus: true}),
     field('Namespace', values, 'Namespace', {required: true}),
-    choice('Node', values.NodeID, [['', 'On any node'], ...state.overview.Nodes.filter(node => node.Status === 'ready')
+    choice('Host', values.NodeID, [['', 'On any host'], ...state.overview.Nodes.filter(node => node.Status === 'ready')
       .slice(0, 500).map(node => [node.ID, `On ${node.Name}`])], NodeID => change(values, {NodeID})),
   ],
   command({Name, Namespace, NodeID}) {
@@ -96,7 +96,7 @@ const destroyCSI = volume => ({
 
 const holders = volume => section('Mounted now', null, table('Instances', volume.Allocations ?? [], [
   {title: 'Instance', cell: each => anchor(allocationLink(each.ID), instanceName(each))},
-  !volume.NodeID && {title: 'Node', cell: nodeOf},
+  !volume.NodeID && {title: 'Host', cell: nodeOf},
   {title: 'State', cell: each => status(...allocationState(each))},
 ], {none: volume.AccessMode ? 'An instance that is removed or hidden holds it' : 'No instance has it mounted'}));
 
@@ -136,7 +136,7 @@ export function volumes() {
         anchor(volumeLink(each), each.Name), h('small.mono', short(each.ID)),
         each.Namespace !== 'default' && tag(each.Namespace),
       ]},
-      {title: 'State', cell: volumeStatus}, {title: 'Node', cell: nodeOf},
+      {title: 'State', cell: volumeStatus}, {title: 'Host', cell: nodeOf},
       {title: 'Plugin', cell: each => each.PluginID},
       all?.some(size) && {title: 'Size', class: 'number', cell: size},
       {title: 'Last backup', cell: each => lastBackup(historyOf(backups(), each))},
@@ -159,7 +159,7 @@ export function volume(name) {
     loaded(result, () => [
       activity(backups(), found),
       facts([
-        ['Node', nodeOf(found)], ['Path', h('code', found.HostPath)], ['Plugin', found.PluginID], ['Size', size(found)],
+        ['Host', nodeOf(found)], ['Path', h('code', found.HostPath)], ['Plugin', found.PluginID], ['Size', size(found)],
         ['Last backup', lastBackup(historyOf(backups(), found))],
         ['Access', found.RequestedCapabilities?.map(each => each.AccessMode).join(', ')],
       ]),

@@ -24,7 +24,7 @@ const begin = (volume, body) =>
 const usableNodes = () => state.overview.Nodes.filter(node => node.Status === 'ready' && node.IsEligible).slice(0, 500);
 const nodeName = id => nodeRow(id)?.Name ?? short(id);
 const nodeChoice = (values, nodes) => nodes.length > 0 &&
-  choice('Node', values.NodeID, nodes.map(node => [node.ID, `To ${node.Name}`]), NodeID => change(values, {NodeID}));
+  choice('Host', values.NodeID, nodes.map(node => [node.ID, `To ${node.Name}`]), NodeID => change(values, {NodeID}));
 
 /** The secrets stay out of the shown command. Backups that were turned off keep their repository. */
 export function enableButton(all) {
