@@ -32,6 +32,7 @@ final class DataLedger {
   private var stoppedWriters: Set<AllocationID> = []
 
   var volume: HostVolumeConfig? { state?.hostVolumes.map(\.config).first { $0.name == "data" } }
+  var isHomeDown: Bool { (try? NodeID(volume?.nodeID ?? "")).flatMap { state?.status(ofNode: $0) } == Node.down }
   /// The job's other volumes. Its task writes to all at once, so they must always equal `volume`.
   var companions: [HostVolumeConfig] { state?.hostVolumes.map(\.config).filter { $0.name != "data" } ?? [] }
   /// The ID of the node that had the volume before the present one.

@@ -128,6 +128,7 @@ public final class DataScenario: Scenario {
     isFaulty = true
     aimFaults()
     planAccident()
+    if simulation.random.chance(0.4) { planSilence() }
     users.begin()
     simulation.run(until: simulation.now + Self.duration)
     simulation.note("faults are over")
@@ -175,6 +176,13 @@ public final class DataScenario: Scenario {
     simulation.after(simulation.random.interval(.zero, .seconds(50))) { [unowned self] in
       strike()
       if isFaulty { planAccident() }
+    }
+  }
+
+  /// The volume's host goes on serving, while the servers take it for lost.
+  private func planSilence() {
+    simulation.after(simulation.random.interval(.seconds(3), .seconds(15))) { [unowned self] in
+      if let home = clients.first(where: { $0.nodeID == ledger.volume?.nodeID }) { cutOff(home, for: .seconds(45)) }
     }
   }
 

@@ -76,6 +76,8 @@ final class DataUsers {
       if let regret, simulation.now < regret.until {
         return ledger.volume?.nodeID == regret.node ? changeNext() : change(.move, to: regret.node)
       }
+      // The overview offers this.
+      if ledger.isHomeDown, simulation.random.chance(0.7) { return change(.restore) }
       if simulation.random.chance(0.15) {
         _ = simulation.request(anyServer, "PUT", "/v1/jobs", job(count: simulation.draw(from: [0, 1, 1])))
       }
