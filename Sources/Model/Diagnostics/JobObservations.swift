@@ -93,6 +93,8 @@ final class JobObservations {
   private var blockedEvaluation: Evaluation?
   /// The newest evaluation with the status `complete`.
   private var lastCompleted: Evaluation?
+  /// The index at which somebody last submitted the job, even unchanged.
+  private var submissionIndex: UInt64 = 0
   /// When the next failed allocation is replaced.
   private(set) var nextAttempt: WallTime?
   /// The allocations that changed last, newest first.
@@ -124,11 +126,12 @@ final class JobObservations {
   /// The deployment of the current version.
   var deployment: Deployment? { deployments.first.flatMap { $0.jobVersion == version ? $0 : nil } }
 
-  /// The deployment whose failure has led to the current version, a short while ago.
+  /// The deployment whose failure has led to the current version, a short while ago. Submitting the job again
+  /// settles the failure, also if that makes no version because the file was reverted too.
   var rolledBack: Deployment? {
     deployments.first {
       $0.status == .failed && $0.jobVersion &+ 1 == version && $0.rollbackVersion != nil
-        && now - $0.modifyTime < Self.rollbackReportPeriod
+        && now - $0.modifyTime < Self.rollbackReportPeriod && submissionIndex <= max($0.createIndex, $0.modifyIndex)
     }
   }
 
@@ -189,6 +192,7 @@ final class JobObservations {
   func add(_ evaluation: Evaluation) {
     guard evaluation.createIndex >= job.createIndex else { return }
     index = max(index, evaluation.modifyIndex)
+    if evaluation.triggeredBy == Trigger.jobRegister { submissionIndex = max(submissionIndex, evaluation.createIndex) }
     switch evaluation.status {
     case .blocked where !evaluation.failedGroups.isEmpty:
       if evaluation.modifyIndex >= blockedEvaluation?.modifyIndex ?? 0 { blockedEvaluation = evaluation }

@@ -105,8 +105,8 @@ struct NodeObservations {
     guard !nodes.isEmpty else {
       var diagnostic = Diagnostic(.noNodes, .warning, "Cluster", "There is no node yet, so no job can run.")
       diagnostic.remedy =
-        "Start an agent as a client. In a cluster that 'nomadd init' made, 'nomadd join-token client' prints the "
-        + "command."
+        "Start an agent as a client. On a server that 'nomadd init' has set up, run 'nomadd init --client'; for "
+        + "another host, 'nomadd join-token client' prints the command."
       return [diagnostic]
     }
     // A reinstalled host leaves its old node record behind, which is not worth reporting.

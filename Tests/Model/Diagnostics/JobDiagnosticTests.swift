@@ -246,6 +246,18 @@ import Workload
     #expect(scene.said == [])
   }
 
+  @Test mutating func `a rollback is settled when the job is submitted again without a change`() throws {
+    try scene.job("api", count: 2, version: 1)
+    scene.evaluation(.complete) { $0.triggeredBy = Trigger.jobRegister }
+    scene.deployment(.failed, "Failed due to unhealthy allocations - rolling back to job version 0")
+    try scene.job("api", count: 2, version: 2)
+    scene.evaluation(.complete) { $0.triggeredBy = Trigger.deploymentWatcher }
+    scene.deployment(.successful)
+    #expect(scene.said.count == 1)
+    scene.evaluation(.complete) { $0.triggeredBy = Trigger.jobRegister }
+    #expect(scene.said == [])
+  }
+
   @Test mutating func `an old instance that was just updated in place is not stuck`() {
     scene.deployment(.running)
     scene.allocation(.running) { $0.job?.submitTime = Scene.ago(2) }
