@@ -55,10 +55,11 @@ import Testing
     #expect(text == "No: s3.global is alive in gossip but not in Raft\n")
   }
 
-  @Test func `says no for the only voter and without a leader`() {
+  @Test func `says yes for the only server, but not while another is missing or without a leader`() {
     let (code, text) = check(Self.health([Self.server("s1")]), Self.members([("s1", "alive")]))
-    #expect(code == 1)
-    #expect(text == "No: there is only one voter, so the cluster is down while it restarts\n")
+    #expect(code == 0)
+    #expect(text == "Yes: this is the only server, so the API pauses while it restarts\n")
+    #expect(check(Self.health([Self.server("s1")]), Self.members([("s1", "alive"), ("s2", "failed")])).0 == 1)
     let leaderless = check("No cluster leader", status: 500)
     #expect(leaderless.0 == 1 && leaderless.1.hasPrefix("No: No cluster leader\nHint: "))
   }

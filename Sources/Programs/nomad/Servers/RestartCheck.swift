@@ -10,6 +10,7 @@ enum RestartCheck {
       words: ["operator", "restart-check"], synopsis: "Check whether a server can restart without losing quorum",
       usage: "[options]",
       help: "Exits 0 if any one server can restart without losing quorum, 1 if not, 2 if unknown.\n"
+        + "The only server of a cluster may always restart, since no waiting would help it.\n"
         + "Restart servers one at a time, the leader last:\n\n"
         + "  nomad operator restart-check -wait 5m && systemctl restart nomadd\n\nNot in HashiCorp's Nomad CLI.",
       options: [
@@ -46,6 +47,10 @@ enum RestartCheck {
     // Use a deadline rather than a retry count, because one check takes seconds when there is no leader.
     let end = ContinuousClock.now + .nanoseconds(wait.nanoseconds)
     var decision = check(client)
+    if decision.status != 0, wait > .zero {
+      call.console.printHint(
+        "Waiting up to \(GoDuration.text(wait)), because \(decision.reasons.joined(separator: "; ")).")
+    }
     while decision.status != 0, ContinuousClock.now < end {
       sleepBriefly()
       decision = check(client)
@@ -97,7 +102,9 @@ enum RestartCheck {
     }
     let healthy = voters.count { $0.healthy }
     let needed = voters.count / 2 + 1
-    if voters.count == 1 {
+    if voters.count == 1, reasons.isEmpty {
+      return Decision(status: 0, reasons: ["this is the only server, so the API pauses while it restarts"])
+    } else if voters.count == 1 {
       reasons.append("there is only one voter, so the cluster is down while it restarts")
     } else if healthy - 1 < needed {
       reasons.append("\(healthy) of \(voters.count) voters are healthy, and \(needed) must stay up")
