@@ -85,9 +85,9 @@ extension EndToEnd {
     @Test func `an unknown command shows the help and exits 127`() async throws {
       try await withCluster { cluster in
         let nobody = try cluster.server("nobody")
-        let result = try await cluster.nomad("bogus", at: nobody)
+        let result = try await cluster.nomad("frobnicate", at: nobody)
         #expect(result.status == 127)
-        #expect((result.output + result.error).contains("Usage: nomad [-version] [-help]"))
+        #expect((result.output + result.error).contains("Usage: nomad <verb>"))
       }
     }
 

@@ -21,7 +21,7 @@ extension EndToEnd {
         }
         let unknown = try await cluster.nomad("operator", "raft", "transfer-leadership", "-peer-id=x", at: servers[0])
         #expect(unknown.status == 1)
-        #expect(unknown.error.contains("400 (id \"x\" was not found in the Raft configuration)"), "\(unknown.error)")
+        #expect(unknown.error.contains(": id \"x\" was not found in the Raft configuration"), "\(unknown.error)")
       }
     }
 

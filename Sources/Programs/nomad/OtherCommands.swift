@@ -32,7 +32,7 @@ enum OtherCommands {
           Option(.serverID, .string, "<server>", "Server to read logs from: name, ID or leader."),
           Option(.json, help: "Print log lines as JSON."),
         ], run: monitor),
-      StatusCommand.make(), TimelineCommand.makeForCluster(),
+      TimelineCommand.makeForCluster(),
       Subcommand(
         words: ["system", "gc"], synopsis: "Delete finished jobs, allocations and dead nodes now", usage: "[options]",
         help: "Runs garbage collection now, ignoring the GC thresholds.", run: collectGarbage),
@@ -46,7 +46,7 @@ enum OtherCommands {
         call.console.print(ProgramVersion.text)
         return 0
       },
-      WebUI.make(), FormatCommand.make(),
+      FormatCommand.make(),
     ]
   }
 

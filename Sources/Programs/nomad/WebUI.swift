@@ -7,8 +7,8 @@ enum WebUI {
   static func make() -> Subcommand {
     Subcommand(
       words: ["ui"], synopsis: "Show the cluster in a browser", usage: "[options] [<identifier>]",
-      help: "Opens the web UI, optionally at a job, allocation or node. Through SSH, it signs you in and serves "
-        + "the UI on this machine until it is interrupted.",
+      help: "Opens the web UI, optionally at an application, an instance or a host. Through SSH, it signs you in "
+        + "and serves the UI on this machine until it is interrupted.",
       options: [
         Option(.showURL, help: "Print the URL instead of opening it."),
         Option(.authenticate, help: "Log in with a link that works once."),

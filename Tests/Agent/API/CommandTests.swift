@@ -101,8 +101,7 @@ struct CommandBench {
         "w1.west    127.0.2.1  4648  alive   true ", with: "w1.west    127.0.2.1  4648  alive   false") + "\n")
     #expect(
       bench.errors
-        == "Error determining leaders: 1 error occurred:\n\t* Region \"west\": Unexpected response code: "
-        + "500 (No path to region)\n\n\n"
+        == "Error determining leaders: 1 error occurred:\n\t* Region \"west\": No path to region\n\n\n"
     )
   }
 
@@ -153,10 +152,7 @@ struct CommandBench {
   @Test func `exit codes and help match Nomad's command`() {
     var bench = CommandBench()
     #expect(bench.run("") == 127)
-    #expect(
-      bench.output.hasPrefix(
-        "Usage: nomad [-version] [-help] <command> [args]\n\nExamples:\n    nomad deploy "))
-    #expect(bench.output.contains("\n\nCommon commands:\n    deploy "))
+    #expect(bench.output.hasPrefix("Usage: nomad <verb> [options] [<application>] [<service>]\n"))
     #expect(bench.output.contains("\n    ui "))
     #expect(bench.run("help") == 0)
     #expect(bench.run("-h") == 0)

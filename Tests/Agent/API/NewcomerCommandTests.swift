@@ -10,7 +10,7 @@ import Testing
     ("jbo status", 127, #"Unknown command "nomad jbo"; did you mean "nomad job"?"#),
     ("job stauts", 1, #"Unknown command "nomad job stauts"; did you mean "nomad job status"?"#),
     ("job list", 1, #"did you mean "nomad job status"?"#), ("frobnicate", 127, #"Unknown command "nomad frobnicate"."#),
-    ("revert shop", 127, #"did you mean "nomad job revert"?"#), ("up", 127, #"did you mean "nomad deploy"?"#),
+    ("revert shop", 127, #"did you mean "nomad rollback shop"?"#), ("up", 127, #"did you mean "nomad deploy"?"#),
     ("reboot", 127, #"did you mean "nomad node reboot"?"#), ("job rm shop", 1, #"did you mean "nomad job remove"?"#),
     ("var delete x", 1, #"did you mean "nomad var purge"?"#), ("join x", 1, "Run 'nomadd join'."),
     ("queue status", 1, #""nomad queue" is not available"#),
@@ -38,7 +38,7 @@ import Testing
     var bench = CommandBench()
     #expect(bench.run("help job run") == 0)
     #expect(bench.output.hasPrefix("Usage: nomad job run"))
-    #expect(bench.run("help") == 0)
+    #expect(bench.run("-help=all") == 0)
     #expect(
       bench.output.contains("\n    var ") && bench.output.contains("\n    ui ") && bench.output.contains("volume"))
   }

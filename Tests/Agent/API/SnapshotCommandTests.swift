@@ -123,7 +123,7 @@ import Wire
       let reason = "failed to restore from snapshot: failed to decompress snapshot: gzip: invalid header"
       bench.answers = ["PUT /v1/operator/snapshot": (500, reason)]
       #expect(bench.run("operator snapshot restore \(path)") == 1)
-      #expect(bench.errors == "Failed to get restore snapshot: Unexpected response code: 500 (\(reason))\n")
+      #expect(bench.errors == "Failed to get restore snapshot: \(reason)\n")
     }
   }
 

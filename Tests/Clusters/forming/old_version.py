@@ -41,7 +41,7 @@ def test_upgrade_from_an_old_version(options):
 
     for machine in machines:
         expect_value(first, machine)
-        expect_in(machine.run(f"{nomad} acl token list", status=1), "403")
+        expect_in(machine.run(f"{nomad} acl token list", status=1), "Permission denied")
     # The new client must also be in control of the task that the old one has started.
     first.run("nomad job stop -detach -yes steady")
     wait("the end of the task", lambda: not host.sleepers(cluster.seconds))

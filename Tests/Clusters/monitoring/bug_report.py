@@ -96,6 +96,6 @@ def test_bug_report(options):
     node.token = ""
     output = node.run(options.cli, [*debug, "-duration=60s"])
     for text in output, archive(output)["README.txt"]:
-        expect_in(text, "Not read: /v1/nodes", "Not read: the log of agent", "403")
+        expect_in(text, "Not read: /v1/nodes", "Not read: the log of agent", "Permission denied")
     node.kill()
     expect_in(node.run(options.cli, debug, status=1), "connection refused")

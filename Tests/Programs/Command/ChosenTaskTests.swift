@@ -39,7 +39,7 @@ import Testing
   @Test(arguments: [
     ("job exec shop ls", "web, pair"), ("job exec shop pair ls", "-task: a, b"), ("job exec shop web", "A command"),
     ("job exec shop web -new ls", "before the job"), ("job exec shop fill ls", "is not running"),
-    ("job exec -new shop a ls", "has no allocation"), ("port-forward shop web 1:2:3", "15432:5432"),
+    ("job exec -new shop a ls", "has no instance"), ("port-forward shop web 1:2:3", "15432:5432"),
     ("port-forward shop web 65536", "15432:5432"),
   ])
   func `nothing is guessed`(line: String, part: String) {

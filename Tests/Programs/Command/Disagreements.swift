@@ -8,6 +8,7 @@ enum Disagreements {
     ("an unknown command is named", [655]), ("an address needs no scheme", [684, 685]),
     ("the command that it prints works in a shell", [202]),
     ("the only main task of a group is taken without asking", [312, 338]),
+    ("a stop does not end with the success of the last release", [590, 595, 600]),
     ("templates may have brackets after a function", [194]), ("a revert needs no version", [555]),
   ]
 

@@ -121,6 +121,10 @@ final class Player {
     guard request.method == "GET", !unused.contains(where: { $0["path"]?.string == request.target }) else {
       return false
     }
+    // A verb asks whether its first word is an application.
+    if ["status", "ui"].contains(recording.arguments[0]), request.target.hasPrefix("/v1/jobs?per_page=") {
+      return true
+    }
     let takesAllocation = ["alloc", "logs", "fs", "exec", "alloc-status", "status"].contains(recording.arguments[0])
     return request.target.contains("filter=Name+")
       || (takesAllocation && request.target.contains(#/^/v1/job/[^/]+/allocations/#))

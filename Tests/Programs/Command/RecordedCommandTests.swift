@@ -44,7 +44,7 @@ import Testing
     let code = Int32(recording.value["exit"]?.integer ?? 0)
     if player.exitCode != code { differences.append("exit \(player.exitCode) instead of \(code)") }
     let isOrdered = recording.isOrdered
-    var output = (real: recording.output, ours: player.output)
+    var output = (real: recording.output.inPlainWords, ours: player.output)
     if recording.hasTerminal {
       let real = Screen(output.real, typed: recording.value["stdin"]?.string ?? "")
       let ours = Screen(output.ours)
@@ -54,7 +54,7 @@ import Testing
     // Advice that Nomad does not give has lines of its own.
     let errors = player.errors.replacing(/(?m)^Hint: .*\n/, with: "")
     for (name, real, ours) in [
-      ("output", output.real, output.ours), ("errors", recording.errors, errors),
+      ("output", output.real, output.ours), ("errors", recording.errors.inPlainWords, errors),
     ] where !Self.agree(real, ours, isOrdered: isOrdered) {
       differences.append("--- \(name), real\n\(real)\n--- ours\n\(ours)\n---")
     }

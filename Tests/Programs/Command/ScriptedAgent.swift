@@ -17,6 +17,10 @@ final class ScriptedAgent {
   var messages: [String] = []
   /// What the command finds in its environment, and passes on to the programs that it starts.
   var variables = ["NOMAD_CLI_SHOW_HINTS": "0"]
+  /// The folder in which the command runs.
+  var directory = LocalSystem.real.currentDirectory
+  /// The path and query of each request of the last command, decoded.
+  private(set) var requests: [String] = []
   /// The path and query of the last WebSocket.
   private(set) var upgraded = ""
   /// The requests that change something, with their bodies.
@@ -36,6 +40,7 @@ final class ScriptedAgent {
     console.isInputTerminal = typed != nil
     console.hasNoWaiting = { piped == "n" }
     var system = LocalSystem.real
+    system.currentDirectory = directory
     system.standardInput = { Array(input.utf8) }
     system.terminalSize = { typed == nil || isOutputPiped ? nil : TerminalSize(rows: 40, columns: 200) }
     system.runWebSocket = { [self] request, _, handle in
@@ -46,7 +51,7 @@ final class ScriptedAgent {
     let variables = variables
     system.environment = { variables }
     system.start = { words throws(SystemError) in try ChildProgram(words, environment: variables) }
-    writes = []
+    (writes, requests, upgraded) = ([], [], "")
     let code = Dispatcher(
       commands: Dispatcher.allCommands, console: console, environment: { variables[$0] },
       transport: { [self] request, sink in
@@ -68,6 +73,7 @@ final class ScriptedAgent {
     }
     let target = (request.target.replacing("+", with: " ").removingPercentEncoding ?? "")
       .replacing(#/[?&]namespace=default/#, with: "")
+    requests.append(target)
     if refused.contains(String(target.prefix { $0 != "?" })) { return response(403, "Permission denied") }
     if refusesFilters, target.contains("filter=") { return response(400, "failed to read filter expression") }
     if request.method != "GET", !target.hasSuffix("/plan") {

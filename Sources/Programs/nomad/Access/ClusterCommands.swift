@@ -12,7 +12,9 @@ enum ClusterCommands {
         "add", ["<name>", "<ssh://user@host>"], "Save a cluster that is reached through SSH, and use it",
         "Commands get the rights that this user's nomad has there. 'nomad acl accept -name' saves an invitation.",
         options: [force], add),
-      command("list", [], "List the saved clusters", "A star marks the one that commands use.", list),
+      command(
+        "list", [], "List the saved clusters", "A star marks the one that commands use.", options: [JobCommands.json],
+        list),
       command(
         "use", ["<name>"], "Choose the saved cluster for later commands",
         "-cluster chooses one for a single command, and \(SavedClusters.variable) for a shell."
@@ -113,7 +115,17 @@ enum ClusterCommands {
     warnOfOverrides(call)
   }
 
-  private static func list(_ saved: SavedClusters, _ call: Invocation) {
+  private static func list(_ saved: SavedClusters, _ call: Invocation) throws {
+    if call.wantsJSONOrTemplate {
+      let all: [JSONValue] = saved.names.map {
+        [
+          "Name": .string($0), "Address": .string(address(in: saved.content(of: $0))),
+          "Chosen": .bool($0 == saved.chosen),
+        ]
+      }
+      guard call.printJSONOrTemplate(.array(all)) == 0 else { throw ClientError(text: "Nothing was listed.") }
+      return
+    }
     let rows = saved.names.map { [$0 + ($0 == saved.chosen ? " *" : ""), address(in: saved.content(of: $0))] }
     guard !rows.isEmpty else {
       return call.console.print("No clusters are saved; 'nomad cluster add' and 'nomad acl accept' save one.")

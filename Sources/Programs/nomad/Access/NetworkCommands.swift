@@ -15,7 +15,8 @@ enum NetworkCommands {
     return [
       Subcommand(
         words: ["network", "status"], synopsis: "Show whether jobs are separated", usage: "[options]",
-        help: "Shows whether the region is closed, and what has been opened to single jobs." + own
+        help: "Shows whether the region is closed, and what has been opened to single jobs." + own,
+        options: [JobCommands.json]
       ) { call in setClosed(nil, call) },
       Subcommand(
         words: ["network", "close"], synopsis: "Separate namespaces, closed jobs and hosts", usage: "[options]",
@@ -73,6 +74,14 @@ enum NetworkCommands {
   }
 
   private static func show(_ settings: SeparationSettings, _ call: Invocation) -> Int32 {
+    if call.wantsJSONOrTemplate {
+      let jobs: [JSONValue] = settings.jobs.sorted().map { job in
+        let reaches = settings.privileges(of: job).map(\.rawValue).sorted().map(JSONValue.string)
+        return ["Job": .string(job.id), "Namespace": .string(job.namespace), "AlsoReaches": .array(reaches)]
+      }
+      let tenants = JSONValue.array(settings.tenants.map(JSONValue.string))
+      return call.printJSONOrTemplate(["Closed": .bool(settings.isClosed), "Tenants": tenants, "Jobs": .array(jobs)])
+    }
     call.console.print(
       settings.isClosed
         ? "The cluster is closed. That holds for tasks with an address in the private network."

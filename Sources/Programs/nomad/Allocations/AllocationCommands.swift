@@ -7,12 +7,10 @@ enum AllocationCommands {
   static var all: [Subcommand] {
     let task = Option(.task, .string, "<name>", "Task name.")
     let status = AllocationStatusCommand.make()
-    let logs = AllocationLogsCommand.make()
     let files = FilesCommand.make()
-    let exec = AllocationExecCommand.make()
     return [
-      status, status.alias("alloc-status"), logs, logs.alias("logs"), files, files.alias("fs"),
-      exec, exec.alias("exec"), AllocationPauseCommand.make(),
+      status, status.alias("alloc-status"), AllocationLogsCommand.make(), files, files.alias("fs"),
+      AllocationExecCommand.make(), AllocationPauseCommand.make(),
       Subcommand(
         words: ["alloc", "stop"], synopsis: "Replace an allocation with a new one",
         usage: "[options] <alloc-id>", help: "Stops an allocation. The scheduler replaces it.",

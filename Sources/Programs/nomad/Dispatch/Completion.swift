@@ -37,6 +37,7 @@ struct Completion {
       return values(of: pending, last, command, Array(words.dropLast()))
     }
     guard let flags = try? command.flags(words) else { return [] }
+    if command.takesApplication, !flags.bool(.job) { return subjects(after: flags.arguments, last, command, words) }
     let usage = command.commandLine.usage
     // Only the first argument is completed, unless the command takes a list of jobs or paths.
     guard flags.arguments.isEmpty || usage.hasSuffix("<job>...") || usage.contains("<path>...") else { return [] }
@@ -45,14 +46,29 @@ struct Completion {
     let first = usage.replacing("-name <name>", with: "").drop { $0 != "<" }.dropFirst().prefix { $0 != ">" }
     if command.words[0] == "var", first != "file" { return search("vars", last, command, words) }
     if ["path", "file", "input"].contains(first) { return command.name == "operator api" ? [] : files(last) }
+    if command.name == "volume status" { return search("host_volumes", last, command, words) }
     return Self.contexts[String(first), default: []].flatMap { search($0, last, command, words) }
+  }
+
+  /// The applications, and the services of the one that is named or in this folder.
+  private func subjects(after arguments: [String], _ prefix: String, _ command: Subcommand, _ words: [String])
+    -> [String]
+  {
+    guard arguments.count <= 1, let (call, client) = connect(command, words) else { return [] }
+    let application = arguments.first ?? (try? FolderApplication.name(call))
+    let services = application.flatMap { try? Subject.services(of: $0, client) } ?? []
+    let takesID = ["logs", "exec", "status", "ui"].contains(command.name) && Identifier(prefix).mayBeID
+    let contexts = arguments.isEmpty ? ["jobs"] + (takesID ? ["allocs"] : []) : []
+    return services.filter { $0.hasPrefix(prefix) }.map(\.shellQuoted)
+      + contexts.flatMap { search($0, prefix, command, words) }
   }
 
   /// Maps the placeholders of usage lines to `/v1/search` contexts.
   private static let contexts: [String: [String]] = [
     "job": ["jobs"], "job id": ["jobs"], "job_id": ["jobs"], "parameterized job": ["jobs"], "allocation": ["allocs"],
     "alloc-id": ["allocs"], "node": ["nodes"], "evaluation": ["evals"], "deployment id": ["deployment"],
-    "namespace": ["namespaces"], "node-pool": ["node_pools"], "identifier": ["jobs", "allocs", "nodes"],
+    "namespace": ["namespaces"], "node-pool": ["node_pools"], "volume": ["host_volumes"],
+    "vol id": ["host_volumes"], "volume or copy": ["host_volumes"],
   ]
 
   private func values(of option: Option, _ prefix: String, _ command: Subcommand, _ words: [String]) -> [String] {
@@ -68,19 +84,28 @@ struct Completion {
   /// Asks `/v1/search` for candidates. Errors are dropped, since they would appear in the middle of the user's line.
   private func search(_ context: String, _ prefix: String, _ command: Subcommand, _ words: [String]) -> [String] {
     // The `<node>` of `server force-leave` is a server, and the search finds only client nodes.
-    guard command.name != "server force-leave", let flags = try? command.flags(words) else { return [] }
-    // The environment is already that of the chosen cluster, whose names would be the wrong ones.
-    guard !flags.isGiven(.cluster) else { return [] }
-    let call = Invocation(
-      command: command, console: Console(isLive: false), environment: dispatcher.environment,
-      transport: dispatcher.transport, flags: flags, system: dispatcher.system, typed: "")
-    guard let client = call.client()?.withShortTimeouts,
+    guard command.name != "server force-leave", let client = connect(command, words)?.client else { return [] }
+    // The search knows only the IDs of hosts and volumes, while people know their names.
+    let names: [String]? =
+      switch context {
+      case "nodes": try? client.list("/v1/nodes", of: NodeView.self).map(\.name)
+      case "host_volumes": try? VolumeKind.host.list(client).map(\.name)
+      default: nil
+      }
+    if let found = names?.filter({ $0.hasPrefix(prefix) }), !found.isEmpty { return found.map(\.shellQuoted) }
+    guard
       let answer = try? client.json(
         client.put("/v1/search", [], RequestBody<SearchField>([.context: .string(context), .prefix: .string(prefix)]))
       ).as(SearchReplyView.self)
     else { return [] }
     // Quote the names, because other users choose them and the shell inserts them verbatim.
     return answer.matches.json.texts(context).filter { $0.hasPrefix(prefix) }.map(\.shellQuoted)
+  }
+
+  private func connect(_ command: Subcommand, _ words: [String]) -> (call: Invocation, client: APIClient)? {
+    // The environment is already that of the chosen cluster, whose names would be the wrong ones.
+    guard let call = dispatcher.silentInvocation(command, words), !call.flags.isGiven(.cluster) else { return nil }
+    return call.client().map { (call, $0.withShortTimeouts) }
   }
 
   private func files(_ prefix: String) -> [String] {

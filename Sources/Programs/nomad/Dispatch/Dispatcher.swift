@@ -12,7 +12,7 @@ struct Dispatcher {
 
   /// All commands of the program.
   static var allCommands: [Subcommand] {
-    ServerCommands.all + NodeCommands.all + OperatorCommands.all + SnapshotCommands.all + OtherCommands.all
+    Verbs.all + ServerCommands.all + NodeCommands.all + OperatorCommands.all + SnapshotCommands.all + OtherCommands.all
       + JobCommands.all + AllocationCommands.all + EvaluationCommands.all + DeploymentCommands.all
       + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all + VolumeCommands.all
       + ImageCommands.all + NetworkCommands.all
@@ -39,7 +39,36 @@ struct Dispatcher {
     observed.transport = { request, sink throws(TransportError) in try advisor.exchange(request, sink) }
     let code = observed.dispatch(arguments)
     if code != 0, let advice = system.ssh.advice ?? advisor.advice { console.printHint(advice) }
+    if let advice = adviceOnNamesake(arguments, code: code) { console.printHint(advice) }
     return console.hasLostOutput ? command(for: arguments)?.errorCode ?? 1 : code
+  }
+
+  /// Advice for somebody who may have meant another program's command of the same name.
+  private func adviceOnNamesake(_ arguments: [String], code: Int32) -> String? {
+    if arguments.first == "init" { return "This is 'nomad job init'. To set up a server, run: nomadd init --client" }
+    if code != 0, arguments.first == "start" { return "To start the application of this folder, run: nomad deploy" }
+    let names = arguments.dropFirst().filter { !$0.hasPrefix("-") }
+    let isForCompose = arguments.contains("--rm") || names.count > 1 && !arguments[1].hasPrefix("-")
+    guard code != 0, arguments.first == "run", isForCompose, names.first?.contains(".") == false else { return nil }
+    return foreignMeaning(of: arguments).map { "To run a command in a fresh copy of a service: " + $0 }
+  }
+
+  /// Our command line for one of Docker, Compose or Kamal.
+  private func foreignMeaning(of arguments: [String]) -> String? {
+    let words = ForeignCommand.meaning(of: arguments, self) {
+      // Without a name the line has a placeholder.
+      guard let command = commands.first, let call = silentInvocation(command, []) else { return nil }
+      return try? FolderApplication.name(call)
+    }
+    return words.map { (["nomad"] + $0).map(\.shellQuoted).joined(separator: " ") }
+  }
+
+  /// An invocation that prints nothing; nil if the words cannot be parsed.
+  func silentInvocation(_ command: Subcommand, _ words: [String]) -> Invocation? {
+    guard let flags = try? command.flags(words) else { return nil }
+    return Invocation(
+      command: command, console: Console(isLive: false), environment: environment, transport: transport, flags: flags,
+      system: system, typed: "")
   }
 
   /// Runs a command without tab completion or advice on failures. One command can use it to run another.
@@ -50,6 +79,10 @@ struct Dispatcher {
     }
     if ["-v", "-version", "--version"].contains(first) {
       console.print(ProgramVersion.text)
+      return 0
+    }
+    if [["-help=all"], ["--help=all"], ["help", "all"]].contains(arguments) {
+      console.print(fullHelp)
       return 0
     }
     if first == "help" { return dispatch(arguments.dropFirst().prefix { !$0.hasPrefix("-") } + ["-help"]) }
@@ -65,7 +98,14 @@ struct Dispatcher {
       console.error("\"nomad \(missing.key)\" is not available in this program." + missing.value)
       return 1
     }
-    guard let command = command(for: Array(path)) else { return printGroupHelp(Array(path), wantsHelp: wantsHelp) }
+    guard let command = command(for: Array(path)) else {
+      guard names(after: [first]).isEmpty || first == "service" && path.count > 1,
+        let line = foreignMeaning(of: arguments)
+      else { return printGroupHelp(Array(path), wantsHelp: wantsHelp) }
+      console.error(
+        "Unknown command \("nomad \(path.prefix(2).joined(separator: " "))".quoted); did you mean \"\(line)\"?")
+      return 127
+    }
     do throws(FlagError) {
       guard let run = command.run else {
         throw wantsHelp
@@ -157,7 +197,7 @@ struct Dispatcher {
   /// Subcommands of other CLIs, each with the equivalents to suggest, of which the first that exists is taken.
   private static let synonyms: KeyValuePairs<[String], [String]> = [
     ["list", "ls", "ps"]: ["list", "status"], ["delete", "remove", "rm", "destroy"]: ["remove", "delete", "purge"],
-    ["up", "apply", "compose", "release", "redeploy"]: ["deploy", "run"], ["down"]: ["stop"], ["undo"]: ["revert"],
+    ["up", "apply", "release", "redeploy"]: ["run"], ["down"]: ["stop"], ["undo"]: ["revert"],
     ["secret", "secrets", "env"]: ["var"], ["shell", "ssh", "console"]: ["exec"], ["top", "stats"]: ["usage"],
     ["events"]: ["timeline"], ["log", "tail"]: ["logs"], ["resize"]: ["grow"], ["rebalance"]: ["spread"],
   ]
@@ -167,7 +207,8 @@ struct Dispatcher {
     "join": " Run 'nomadd join'.", "join-token": " Run 'nomadd join-token'.", "rebuild": " Run 'nomadd rebuild'.",
     "quota": "", "recommendation": "", "sentinel": "", "license": "",
     "setup vault": " The few commands that Vault needs are in docs/guide/vault.md.",
-    "setup": "", "operator client-state": "",
+    "setup": " To set up a server, run 'nomadd init --client'.",
+    "operator client-state": "",
     "operator utilization": "", "operator snapshot redact": "",
     "volume snapshot": "",
     "queue": "", "operator snapshot filter": "", "operator raft migrate-backend": " nomadd has only one log store.",
@@ -178,42 +219,45 @@ struct Dispatcher {
 
   // MARK: Help
 
+  /// The verbs, and the way to everything else.
   var mainHelp: String {
-    let common = ["deploy", "run", "stop", "status", "alloc", "job", "node", "agent"]
-    func lines(_ names: [String]) -> String {
-      let width = names.map(\.count).max() ?? 0
-      return names.map { name in
-        "    " + name + String(repeating: " ", count: width - name.count) + "    " + synopsis([name])
-      }.joined(separator: "\n")
-    }
-    let others = names(after: []).filter { !common.contains($0) }
-    return """
-      Usage: nomad [-version] [-help] <command> [args]
+    """
+    Usage: nomad <verb> [options] [<application>] [<service>]
 
-      Examples:
-          nomad deploy              Release the Compose file or job file in this folder
-          nomad status              Show what runs, and what needs attention
-          nomad job logs -f shop    Follow the output of the job shop
-          nomad job revert shop     Go back to its last healthy release
+    In an application's folder, its name can be left out:
+        nomad deploy -host shop.example.com
+        nomad logs -f web
+        nomad scale web=3
 
-      Common commands:
-      \(lines(common))
+    Verbs:
+    \(lines(verbs, after: []))
 
-      Other commands:
-      \(lines(others))
-      """
+    'nomad <verb> -help' shows examples. 'nomadd init --client' sets up the first server.
+    'nomad -help=all' lists the commands for secrets, volumes, hosts, access and Nomad's jobs.
+    """
+  }
+
+  private var fullHelp: String {
+    let others = names(after: []).filter { !verbs.contains($0) }
+    return "Usage: nomad [-version] [-help] <command> [args]\n\nVerbs:\n\(lines(verbs, after: []))\n\n"
+      + "Other commands:\n\(lines(others, after: []))"
+  }
+
+  private var verbs: [String] { commands.filter { $0.spellings != nil }.map(\.name) }
+
+  private func lines(_ names: [String], after path: [String]) -> String {
+    let width = names.map(\.count).max() ?? 0
+    return names.map { name in
+      "    " + name + String(repeating: " ", count: width - name.count) + "    " + synopsis(path + [name])
+    }.joined(separator: "\n")
   }
 
   /// Returns `nil` when no command begins with these words.
   private func groupHelp(_ path: [String]) -> String? {
     let names = names(after: path)
     guard !names.isEmpty else { return nil }
-    let width = names.map(\.count).max() ?? 0
-    let lines = names.map { name in
-      "    " + name + String(repeating: " ", count: width - name.count) + "    " + synopsis(path + [name])
-    }
     return "Usage: nomad \(path.joined(separator: " ")) <subcommand> [options] [args]\n\n"
-      + "  \(synopsis(path)).\n\nSubcommands:\n\n" + lines.joined(separator: "\n")
+      + "  \(synopsis(path)).\n\nSubcommands:\n\n" + lines(names, after: path)
   }
 
   private func synopsis(_ path: [String]) -> String {

@@ -9,7 +9,7 @@ struct Invocation {
   let console: Console
   let environment: (String) -> String?
   let transport: Transport
-  let flags: CommandFlags
+  var flags: CommandFlags
   var system: LocalSystem
   /// The whole command line.
   let typed: String
@@ -90,7 +90,8 @@ struct Invocation {
   func printJSONOrTemplate(_ view: some APIView) -> Int32 { printJSONOrTemplate(view.json) }
 
   /// Prints a value as `-json` (sorted names, 4 spaces) or `-t` ask for, and returns the exit code.
-  func printJSONOrTemplate(_ value: JSONValue) -> Int32 {
+  func printJSONOrTemplate(_ given: JSONValue) -> Int32 {
+    let value = console.printsTimesAsText ? given.withTimesAsText : given
     guard flags.isGiven(.t) else {
       console.print(value.sorted.text(pretty: true), terminator: "")
       return 0

@@ -14,7 +14,13 @@ struct Subcommand {
   /// The exit code after any failure, including invalid options.
   private(set) var errorCode: Int32
   /// Whether everything after the first argument belongs to another program, even `-h`.
-  private let forwardsArguments: Bool
+  let forwardsArguments: Bool
+  /// Set for the commands of the first help.
+  var spellings: Spellings?
+  /// Whether the arguments begin with `[APPLICATION] [SERVICE]`.
+  var takesApplication = false
+  /// The options as they were declared, without `-t` for templates and the general ones.
+  let ownOptions: [Option]
   /// `nil` for commands delegated to the `nomadd` binary, because they need the agent's files or its DNS resolver.
   let run: ((inout Invocation) -> Int32)?
 
@@ -32,6 +38,7 @@ struct Subcommand {
     self.errorCode = errorCode
     self.forwardsArguments = forwardsArguments
     self.run = run
+    ownOptions = options
     var options = options
     if options.contains(where: { $0.name == FlagName.json.rawValue }), !Self.commandsWithoutTemplate.contains(name) {
       options.append(Option(.t, .string, "<template>", "Format the output with a Go template."))
@@ -55,7 +62,7 @@ struct Subcommand {
 
   /// Parses the words after the name of the command.
   func flags(_ words: [String]) throws(FlagError) -> CommandFlags {
-    var words = words
+    var words = spellings?.parts(of: words, commandLine.options).words ?? words
     let position = indexOfFirstArgument(of: words)
     // `--` keeps the parser from taking the other program's flags for this command's.
     if forwardsArguments, position < words.count, words[position] != "--" { words.insert("--", at: position) }
@@ -87,7 +94,9 @@ struct Subcommand {
   var synopsis: String { commandLine.synopsis }
 
   /// The commands that have `-json` but no `-t`. All others get `-t` along with `-json`.
-  private static let commandsWithoutTemplate: Set<String> = ["monitor", "node pool apply", "status"]
+  private static let commandsWithoutTemplate: Set<String> = [
+    "monitor", "node pool apply", "status", "logs", "restart", "scale", "rollback", "stop", "remove",
+  ]
 
   /// Options of every command that talks to the API.
   private static let generalOptions: [Option] = [

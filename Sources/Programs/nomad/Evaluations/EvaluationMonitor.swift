@@ -155,6 +155,11 @@ struct EvaluationMonitor {
     }
     let deployment = evaluation.deploymentID
     guard !deployment.isEmpty else { return .ended(failed.isEmpty ? 0 : 2) }
+    // The deployment is that of the last release, and its success would read as if the job ran.
+    guard evaluation.triggeredBy != "job-deregister" else {
+      printTitle("Job \(evaluation.jobID.goQuoted) is stopped")
+      return .ended(0)
+    }
     // Only nomadd's servers give a reason, so this hint is never printed for a Nomad cluster.
     if failed.contains(where: { !$0.metrics.reason.isEmpty }) {
       call.console.printHint(
@@ -163,8 +168,6 @@ struct EvaluationMonitor {
     printTitle("Monitoring deployment \"\(id(deployment))\"")
     switch DeploymentMonitor(client, call).follow(deployment) {
     case .successful: return .ended(0)
-    // Stopping a job cancels its deployment, which is no failure of the stop.
-    case .unsuccessful where evaluation.triggeredBy == "job-deregister": return .ended(0)
     case .unsuccessful: return .ended(failed.isEmpty ? 1 : 2)
     case .failed: return .ended(1)
     }

@@ -28,7 +28,7 @@ struct ChosenTask {
       }
       if groups.isEmpty { groups = all } else { words.removeFirst() }
       guard groups.count == 1, let group = groups.first else {
-        throw ClientError(text: "name one of these after the job: " + groups.map(\.name).joined(separator: ", "))
+        throw ClientError(text: "name one of these services: " + groups.map(\.name).joined(separator: ", "))
       }
       guard let found = task.isEmpty ? group.tasks.onlyMain : group.tasks.first(where: { $0.name == task }) else {
         throw ClientError(text: "name one of these with -task: " + group.tasks.map(\.name).joined(separator: ", "))
@@ -55,9 +55,9 @@ struct ChosenTask {
     }
     guard let best = all.filter({ !mustRun || runs($0) }).max(by: { rank($0).lexicographicallyPrecedes(rank($1)) })
     else {
-      let state = all.isEmpty ? "has no allocation" : "is not running"
-      let other = all.isEmpty ? "" : ", or start a copy with 'nomad job exec -new'"
-      throw ClientError(text: "\(task.quoted) \(state); see 'nomad job status \(job)'\(other)")
+      let state = all.isEmpty ? "has no instance" : "is not running"
+      let other = all.isEmpty ? "" : ", or start a copy with 'nomad exec -new'"
+      throw ClientError(text: "\(task.quoted) \(state); see 'nomad status \(job)'\(other)")
     }
     return best
   }

@@ -4,27 +4,35 @@ import HTTP
 
 /// The commands that change a running job without a job file.
 enum JobChangeCommands {
-  static var all: [Subcommand] {
-    let detach = JobCommands.detach
-    let verbose = JobCommands.verbose
-    let yes = Option(.yes, help: "Do not ask for confirmation.")
-    let revert = Subcommand(
+  private static let yes = Option(.yes, help: "Do not ask for confirmation.")
+
+  static var revert: Subcommand {
+    Subcommand(
       words: ["job", "revert"], synopsis: "Go back to an earlier version of a job",
       usage: "[options] <job> [<version|tag>]",
       help: "Resubmits an earlier version of a job as a new one: by default, the former healthy release.",
       options: [
-        detach, Option(.skipCanary, help: "Replace instances without canaries. Needs the right to submit jobs."),
-        verbose, yes,
-      ], run: revert)
+        JobCommands.detach,
+        Option(.skipCanary, help: "Replace instances without canaries. Needs the right to submit jobs."),
+        JobCommands.verbose, yes,
+      ], run: runRevert)
+  }
+
+  static var scale: Subcommand {
+    Subcommand(
+      words: ["job", "scale"], synopsis: "Set how many instances of a group run",
+      usage: "[options] <job> [<group>] <count>", help: "Changes the count of a task group.",
+      options: [
+        Option(.checkIndex, .integer(), "<index>", "Scale only if the job's modify index matches."), JobCommands.detach,
+        Option(.policyOverride, help: ""), JobCommands.verbose, yes,
+      ], run: runScale)
+  }
+
+  static var all: [Subcommand] {
+    let detach = JobCommands.detach
+    let verbose = JobCommands.verbose
     return [
-      revert, revert.alias("rollback"), revert.alias("job", "rollback"),
-      Subcommand(
-        words: ["job", "scale"], synopsis: "Set how many instances of a group run",
-        usage: "[options] <job> [<group>] <count>", help: "Changes the count of a task group.",
-        options: [
-          Option(.checkIndex, .integer(), "<index>", "Scale only if the job's modify index matches."), detach,
-          Option(.policyOverride, help: ""), verbose, yes,
-        ], run: scale),
+      revert, revert.alias("job", "rollback"), scale,
       Subcommand(
         words: ["job", "dispatch"], synopsis: "Start one run of a parameterized job",
         usage: "[options] <parameterized job> [input source]",
@@ -62,7 +70,7 @@ enum JobChangeCommands {
     return 0
   }
 
-  private static func revert(_ call: inout Invocation) -> Int32 {
+  private static func runRevert(_ call: inout Invocation) -> Int32 {
     guard (1...2).contains(call.arguments.count) else {
       return call.failWithUsage("This command takes one or two arguments: <job> [<version|tag>]")
     }
@@ -148,23 +156,29 @@ enum JobChangeCommands {
     return version.version
   }
 
-  private static func scale(_ call: inout Invocation) -> Int32 {
-    let arguments = call.arguments
+  private static func runScale(_ call: inout Invocation) -> Int32 {
+    // Compose writes the last two as web=3.
+    let pair = call.arguments.count == 2 ? call.arguments[1].split(separator: "=").map(String.init) : []
+    let arguments = pair.count == 2 ? [call.arguments[0]] + pair : call.arguments
     guard (2...3).contains(arguments.count), let last = arguments.last else {
       return call.fail("Name a job, perhaps a group, and a count")
     }
     guard let count = Int64(last) else {
-      return call.fail("Failed to convert count string to int: \(NumberText.parseError(last, function: "Atoi"))")
+      return call.fail("\(last.quoted) is not a count; write a service and a number, as in web=3")
     }
     guard let client = call.client(), let match = JobLookup.find(arguments[0], client, call) else { return 1 }
     return call.attempt("Error submitting scaling request") {
       let groups = try match.client.get(match.path + "/scale", as: ScaleStatusView.self).taskGroups.map(\.name)
+      func failNaming(_ text: String) -> Int32 {
+        defer { call.console.printHint("Name one of these: " + groups.joined(separator: ", ")) }
+        return call.fail(text)
+      }
       let group: String
       if arguments.count == 3 {
-        guard groups.contains(arguments[1]) else { return call.fail("Group \(arguments[1]) not found within job") }
+        guard groups.contains(arguments[1]) else { return failNaming("Group \(arguments[1]) not found within job") }
         group = arguments[1]
       } else {
-        guard groups.count == 1 else { return call.fail("Group name required") }
+        guard groups.count == 1 else { return failNaming("Group name required") }
         group = groups[0]
       }
       let isConfirmed = ImpactWarnings(match.client, call).confirmUnlessScripted { check throws(ClientError) in
@@ -183,6 +197,9 @@ enum JobChangeCommands {
       if job.stop, count > 0 {
         call.console.error("The count is saved, but the job is stopped. Nothing runs until 'nomad job start'.")
         if !call.flags.bool(.detach) { return 2 }
+      }
+      if call.command.takesApplication, !call.flags.bool(.detach), !job.stop {
+        return ReleaseMonitor.follow(job: match.id, evaluation: answer.evalID, match.client, call)
       }
       return RegistrationOutput.finish(answer, of: job, verb: "scale", client, call)
     }

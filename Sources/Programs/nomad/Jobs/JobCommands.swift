@@ -18,10 +18,10 @@ enum JobCommands {
     let action = JobActionCommand.make()
     return [
       action, action.alias("action"), run, run.alias("run", isHidden: false), plan, plan.alias("plan"), status, stop,
-      stop.alias("stop", isHidden: false), inspect, inspect.alias("inspect"), validate, validate.alias("validate"),
-      DeployCommand.make(), JobRemoveCommand.make(), TimelineCommand.makeForJob(), UsageCommands.job,
+      inspect, inspect.alias("inspect"), validate, validate.alias("validate"),
+      JobRemoveCommand.make(), TimelineCommand.makeForJob(), UsageCommands.job,
       JobHistoryCommand.make(), JobRestartCommand.make(), JobLogsCommand.make(),
-      JobExecCommand.make(), PortForwardCommand.make(), JobSpreadCommand.make(),
+      JobExecCommand.make(), JobSpreadCommand.make(),
     ] + JobChangeCommands.all + JobListCommands.all + JobVersionCommands.all + ScalingCommands.all + ExampleCommands.all
   }
 }

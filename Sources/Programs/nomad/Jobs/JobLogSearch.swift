@@ -69,12 +69,15 @@ struct JobLogSearch {
     var found: [String] = []
     var token = ""
     repeat {
-      let page = try fetch([("reverse", "true"), ("per_page", "\(count - found.count)"), ("next_token", token)])
+      let size = min(max(1, count - found.count), LogSearch.linesLimit)
+      let page = try fetch([("reverse", "true"), ("per_page", "\(size)"), ("next_token", token)])
       found += lines(of: page)
       token = page.nextToken
     } while !token.isEmpty && found.count < count
-    call.console.writeRaw(Array(found.reversed().joined().utf8))
-    if !token.isEmpty { note("Warning: these are the last \(count) lines of past instances. -all shows everything.") }
+    call.console.writeRaw(Array(found.prefix(count).reversed().joined().utf8))
+    if !token.isEmpty, !call.flags.isGiven(.n) {
+      note("Warning: these are the last \(count) lines of past instances. -all shows everything.")
+    }
     return !found.isEmpty
   }
 

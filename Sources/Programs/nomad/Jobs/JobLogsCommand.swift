@@ -19,19 +19,20 @@ struct JobLogsCommand {
     let times = "a duration ago, such as 10m or 2d, or a time, such as 03:00 or 2027-01-02T03:00:00Z."
     return Subcommand(
       words: ["job", "logs"], synopsis: "Show or search the output of all tasks of a job, in order of time",
-      usage: "[options] <job>",
+      usage: "[options] <job> [<service>]",
       help: """
         Merges both streams of all instances of a job, and prints each line with its time and
         its source. Without options it reads the last MiB of each stream; with -f, the last
         16 KiB. For a periodic or parameterized job, it shows the latest run.
 
-        With -grep, -since, -until, -all, -alloc or -json, the nodes search all that they have,
+        With -n, -grep, -since, -until, -all, -alloc or -json, the hosts search all that they have,
         also of past instances and runs, and of a job that is gone. The exit code is 1 if a
-        node could not be searched.
+        host could not be searched.
         Not in HashiCorp's Nomad CLI.
         """,
       options: [
         Option(.f, help: "Follow the output until the job ends."),
+        Option(.n, .integer(0 ... .max), "<lines>", "Show only this many of the last lines."),
         Option(.grep, .string, "<pattern>", "Show only lines that match this regular expression (RE2)."),
         Option(.i, help: "With -grep: ignore case."),
         Option(.since, .string, "<time>", "Show output since \(times)"),
@@ -46,7 +47,10 @@ struct JobLogsCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
+    guard (1...2).contains(call.arguments.count), !call.arguments.dropFirst().contains(where: { $0.hasPrefix("-") })
+    else {
+      return call.failWithUsage("Name an application, and perhaps one of its services")
+    }
     let flags = call.flags
     if flags.bool(.f), flags.isGiven(.until) || flags.bool(.json) {
       return call.failWithUsage("-f cannot be combined with -until or -json")
@@ -73,7 +77,20 @@ struct JobLogsCommand {
       guard let page = JobLogSearch.lastPage(("job", name), client) else { return false }
       return !page.lines.isEmpty || page.omissions.contains { $0.cause == Omission.Cause.expired.rawValue }
     }
-    return match.map { Self(call: call, match: $0, period: period, pattern: pattern).show() } ?? 1
+    guard let match else { return 1 }
+    return call.attempt("Error finding the service") {
+      let filter = try call.arguments.dropFirst().map { try option(choosing: $0, of: match) }
+      let chosen = filter.isEmpty ? call : try call.parsed(by: make(), adding: filter, [name])
+      return Self(call: chosen, match: match, period: period, pattern: pattern).show()
+    }
+  }
+
+  /// A service is a group or a task.
+  private static func option(choosing service: String, of match: JobLookup.Match) throws(ClientError) -> String {
+    let groups = match.isGone ? [] : try match.client.get(match.path, as: JobView.self).taskGroups
+    if match.isGone || groups.contains(where: { $0.name == service }) { return "-group=" + service }
+    if groups.flatMap(\.tasks).contains(where: { $0.name == service }) { return "-task=" + service }
+    throw ClientError(text: "\(match.id) has only these: " + groups.map(\.name).joined(separator: ", "))
   }
 
   private var stream: String {
@@ -86,11 +103,11 @@ struct JobLogsCommand {
     let follows = flags.bool(.f)
     var search = JobLogSearch(call, match.client, job: match.id, period: period, stream: stream)
     let wantsPast =
-      flags.isGiven(.since) || flags.isGiven(.until) || flags.bool(.all) || flags.bool(.json)
+      flags.isGiven(.n) || flags.isGiven(.since) || flags.isGiven(.until) || flags.bool(.all) || flags.bool(.json)
       || (!follows && (flags.isGiven(.grep) || flags.isGiven(.alloc)))
     do throws(ClientError) {
       if wantsPast {
-        try search.printAll()
+        if flags.isGiven(.n) { _ = try search.printLast(flags.integer(.n)) } else { try search.printAll() }
         guard follows, !match.isGone else { return search.exitCode }
         let since = max(period.since * 1000, search.printedUntil)
         return max(search.exitCode, readEnds(since: since, includesEnded: false) ?? 0)

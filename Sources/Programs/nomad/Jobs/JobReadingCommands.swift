@@ -162,7 +162,7 @@ enum JobHistoryCommand {
       var shown = versions
       if let word = flags.ifGiven(.version, flags.string) {
         guard let number = UInt64(word) else {
-          return call.fail("Error parsing version value \(word.goQuoted): \(NumberText.parseError(word))")
+          return call.fail("Error parsing version value \(word.goQuoted): \(word.goQuoted) is not a valid number")
         }
         guard let position = versions.firstIndex(where: { $0.version == number }) else {
           return call.fail("Version \(number) not found")

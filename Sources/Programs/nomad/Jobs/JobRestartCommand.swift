@@ -111,7 +111,7 @@ private struct JobRestart {
   private var id: IDShortener { IDShortener(isVerbose: call.flags.bool(.verbose)) }
   private var time: String { Timestamp(nanoseconds: call.system.now()).text }
   private func title(_ text: String) { call.console.print(call.console.styled("==> \(time): \(text)", .bold)) }
-  private func detail(_ text: String) { call.console.print("    \(time): \(text)") }
+  private func detail(_ text: String) { call.console.print("    \(time): \(text.inPlainWords)") }
 
   /// Parses a count such as `3`, or a percentage such as `25%`, which is rounded up.
   static func batchSize(_ text: String, of count: Int) -> Int? {

@@ -33,7 +33,7 @@ enum JobRunCommand {
     var body: RequestBody<JobRequestField> = [.submission: submitted.submission, .job: .object(submitted.job)]
     if let text = call.flags.ifGiven(.checkIndex, call.flags.string) {
       guard let index = UInt64(text) else {
-        return call.fail("Error parsing check-index value \(text.goQuoted): \(NumberText.parseError(text))")
+        return call.fail("Error parsing check-index value \(text.goQuoted): \(text.goQuoted) is not a valid number")
       }
       body[.enforceIndex] = true
       body[.jobModifyIndex] = .integer(Int64(clamping: index))
@@ -139,13 +139,5 @@ enum LaunchTime {
     TimeZones { name in
       try? readFile(name == "Local" ? "/etc/localtime" : "/usr/share/zoneinfo/" + name)
     }
-  }
-}
-
-/// Number parsing errors, worded like Go's `strconv`.
-enum NumberText {
-  static func parseError(_ text: String, function: String = "ParseUint") -> String {
-    let isNumber = !text.isEmpty && text.utf8.allSatisfy { (0x30...0x39).contains($0) }
-    return "strconv.\(function): parsing \(text.goQuoted): " + (isNumber ? "value out of range" : "invalid syntax")
   }
 }

@@ -11,7 +11,7 @@ enum JobStatusCommand {
       options: [
         Option(.short, help: "Show only basic job information."), Option(.evals, help: "Show the evaluations."),
         Option(.allAllocs, help: "Include allocations of purged jobs with the same ID."), JobCommands.json,
-        JobCommands.verbose,
+        JobCommands.verbose, Option(.group, .string, "<name>", "List only the instances of this group."),
       ], canonicalName: "status", run: run)
   }
 
@@ -42,7 +42,8 @@ enum JobStatusCommand {
   static func list(_ client: APIClient, _ call: Invocation) -> Int32 {
     call.attempt("Error querying jobs") {
       let jobs = try client.list("/v1/jobs", of: JobView.self)
-      if jobs.isEmpty {
+      // Nomad's `job status` prints this sentence even for -json.
+      if jobs.isEmpty, !call.wantsJSONOrTemplate || !call.command.takesApplication {
         call.console.print("No running jobs")
       } else if call.wantsJSONOrTemplate {
         var reports: [JSONValue] = []
@@ -181,8 +182,9 @@ private struct JobStatusReport {
       section("Latest Deployment", deploymentText(deployment, for: call.console, id: id, withJob: false))
     }
     printActions()
-    section("Allocations", allocationTable(allocations, isVerbose: isVerbose, now: now))
-    printFailingChecks(of: allocations)
+    let chosen = allocations.filter { ["", $0.taskGroup].contains(call.flags.string(.group)) }
+    section("Allocations", allocationTable(chosen, isVerbose: isVerbose, now: now))
+    printFailingChecks(of: chosen)
   }
 
   /// Lists failing checks. The other tables show only whether an allocation runs and was healthy in its deployment.

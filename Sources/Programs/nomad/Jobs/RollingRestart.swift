@@ -52,6 +52,9 @@ struct RollingRestart {
   /// Returns an exit code for the result of the deployment. The evaluation's status is not used, because an evaluation
   /// completes even when it has replaced nothing.
   private static func follow(_ reply: WriteReplyView, _ match: JobLookup.Match, _ call: Invocation) -> Int32 {
+    if call.command.takesApplication {
+      return ReleaseMonitor.follow(job: match.id, evaluation: reply.evalID, match.client, call)
+    }
     _ = EvaluationMonitor(match.client, call).follow(reply.evalID)
     let deployment: DeploymentView?
     do throws(ClientError) { deployment = try endedDeployment(of: reply, match, call) } catch {

@@ -24,6 +24,7 @@ struct NodeRebootCommand {
         Option(.timeout, .duration, "<duration>", "The limit for each wait, as for a host to return. Default: 15m"),
         Option(.again, help: "Also reboot hosts that this command has rebooted within the last hour."),
         Option(.status, help: "Show the latest run."), Option(.cancel, help: "End the current run."),
+        Option(.json, help: "With -status: print JSON."),
       ], run: run)
   }
 
@@ -33,6 +34,7 @@ struct NodeRebootCommand {
       return call.failWithUsage("This command takes one of <node>, -all, -status and -cancel")
     }
     if flags.bool(.cancel), flags.bool(.dryRun) { return call.failWithUsage("-cancel has no dry run") }
+    if call.wantsJSONOrTemplate, !flags.bool(.status) { return call.failWithUsage("-json needs -status") }
     guard let client = call.client() else { return 1 }
     let command = NodeRebootCommand(client: client, call: call)
     do throws(ClientError) {
@@ -117,6 +119,8 @@ struct NodeRebootCommand {
   }
 
   private func show(_ run: RebootRunView) -> Int32 {
+    call.console.printsTimesAsText = true
+    if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(run) }
     guard !run.isNull else {
       say("No host has been rebooted with this command.")
       return 0

@@ -13,6 +13,8 @@ final class Console {
   var usesColor = false
   /// Where `print` writes. A command whose result is JSON sends its progress to standard error.
   var textStream = StandardStream.output
+  /// Whether JSON has its times in RFC 3339, as that of the verbs does, and not as the API sends them.
+  var printsTimesAsText = false
   /// Reads the answer to a prompt: from standard input, or from a test.
   var input: () -> String?
   /// Whether a person types the input, wherever the output goes.
@@ -33,11 +35,11 @@ final class Console {
 
   /// Prints an error or a warning.
   func error(_ text: String) {
-    print(bytes: Array((styled(text, .brightRed) + "\n").utf8), to: .error)
+    print(bytes: Array((styled(text.inPlainWords, .brightRed) + "\n").utf8), to: .error)
   }
 
   /// Prints what to do about an error. It gets a line of its own, so that scripts can still match the error's own text.
-  func printHint(_ text: String) { print(bytes: Array("Hint: \(text)\n".utf8), to: .error) }
+  func printHint(_ text: String) { print(bytes: Array("Hint: \(text.inPlainWords)\n".utf8), to: .error) }
 
   /// Prints text, much of which comes from jobs and nodes. For a terminal, control characters other than line ends,
   /// tabs and the CLI's own styles are replaced. A pipe or a file gets the bytes unchanged.

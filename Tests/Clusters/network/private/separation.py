@@ -178,7 +178,7 @@ def the_author_of_a_job_opens_nothing(site):
     site.server.run(f"NOMAD_TOKEN={token} nomad var put own a=b")
     for command in ("network allow wiki metadata", "network open", "var purge nomadd/network",
                     "var put -force nomadd/network separation=open"):
-        expect_in(site.server.run(f"NOMAD_TOKEN={token} nomad {command}", 1), "403")
+        expect_in(site.server.run(f"NOMAD_TOKEN={token} nomad {command}", 1), "Permission denied")
 
 
 @STEPS.add

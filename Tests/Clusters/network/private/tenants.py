@@ -283,7 +283,7 @@ def a_later_namespace_of_the_same_name_starts_empty(site):
     expect("spare" in site.host.run("nomad network status"), False)
     expect("acme" in site.host.run("nomad var get -namespace ingress -item domains settings"), False)
     site.token = former
-    expect_in(site.nomad("job status", 1), "403")
+    expect_in(site.nomad("job status", 1), "Permission denied")
 
 
 @STEPS.add
@@ -293,7 +293,7 @@ def a_deletion_ends_the_access_that_has_outlived_its_namespace(site):
     expect_in(site.host.run("nomad namespace delete -yes acme"), "tokens: ada")
     expect_in(site.host.run("nomad namespace delete -yes acme 2>&1", 1), "namespace not found")
     site.host.run("nomad namespace apply acme")
-    expect_in(site.nomad("job status", 1), "403")
+    expect_in(site.nomad("job status", 1), "Permission denied")
 
 
 @marks.docker

@@ -35,8 +35,11 @@ def compare(theirs, ours):
     def general(lines):
         text = re.sub(r"[0-9a-f]{8}-[-0-9a-f]{27}", "ID", "\n".join(lines))
         text = re.sub(r"20\d\d-\d\d-\d\d[ T][0-9:.]*", "TIME", text)
+        # Our command prints an error without its HTTP status and the marks of relayed calls.
+        text = re.sub(r"(?ms)Unexpected response code: \d+ \((.*?)\)$", r"\1", text)
+        text = re.sub(r"rpc error: |RPC Error:: \d+,", "", text)
         # nomadd gives the reason for a denial, and names the setting that limits a token's life.
-        text = re.sub(r'(403 (?:False "|\()).*: (?=Permission denied)', r"\1", text)
+        text = re.sub(r'(403 False "|Error [^:\n]*: ).*: (?=Permission denied)', r"\1", text)
         text = text.replace("; the servers' acl.token_max_expiration_ttl sets that limit", "")
         return re.sub(r'([Ii]ndex"? *[=:] *)\d+', r"\1N", text).splitlines()
 

@@ -1,0 +1,97 @@
+import Base
+import Flags
+
+/// How Docker, Compose and Kamal spell the options of one verb. Each would otherwise be an error.
+struct Spellings {
+  /// Our name for each of theirs, perhaps with a value.
+  var renamed: [String: String] = [:]
+  /// Switches that ask for what the verb does anyway.
+  var implied: Set<String> = []
+  /// Options whose value is an argument here.
+  var beforeArguments: Set<String> = []
+  /// Whether options may follow arguments.
+  var mixesOptions = true
+
+  /// The parts of a command line, in our spelling.
+  struct Parts {
+    /// Each with its value.
+    var options: [[String]] = []
+    /// The values of `beforeArguments`.
+    var files: [String] = []
+    /// Begins with `--` if the command line has it.
+    var arguments: [String] = []
+
+    var words: [String] { options.flatMap { $0 } + files + arguments }
+  }
+
+  func parts(of words: [String], _ own: [Option]) -> Parts {
+    var parts = Parts()
+    var rest = words[...]
+    while let word = rest.popFirst() {
+      guard word.hasPrefix("-"), word != "-", word != "--" else {
+        parts.arguments.insert(word, at: word == "--" ? 0 : parts.arguments.count)
+        if word == "--" || !mixesOptions { break }
+        continue
+      }
+      let name = String(word.drop { $0 == "-" }.prefix { $0 != "=" })
+      let value = word.drop { $0 != "=" }
+      if implied.contains(name) { continue }
+      if beforeArguments.contains(name), let file = value.isEmpty ? rest.popFirst() : String(value.dropFirst()) {
+        parts.files.append(file)
+        continue
+      }
+      // A switch of ours keeps its meaning, unless it has a value that no switch takes.
+      let isOwn = own.contains { $0.name == name } && (value.isEmpty || Bool(word: String(value.dropFirst())) != nil)
+      let ours = isOwn ? nil : renamed[name]
+      let takesValue = value.isEmpty && own.contains { $0.name == ours ?? name && !$0.isSwitch }
+      let next = takesValue ? rest.popFirst() : nil
+      parts.options.append([ours.map { "-\($0)\(value)" } ?? word] + (next.map { [$0] } ?? []))
+    }
+    parts.arguments += rest
+    return parts
+  }
+}
+
+/// Commands of Docker, Compose and Kamal. They are answered with our line and never run, because each means a little
+/// more or less here: `up` releases to a cluster, and `down` keeps the job.
+enum ForeignCommand {
+  /// Words that only say whose command follows.
+  private static let prefixes: Set = ["app", "accessory", "compose", "container", "docker", "service", "stack"]
+
+  private static let meanings: KeyValuePairs<[String], [String]> = [
+    ["up", "boot", "start", "unpause", "build", "redeploy", "release", "apply"]: ["deploy"],
+    ["pull"]: ["deploy", "-pull"], ["config"]: ["deploy", "-dry-run"], ["down", "kill", "pause"]: ["stop"],
+    ["rm", "delete", "destroy"]: ["remove"], ["ps", "ls", "list", "details", "containers"]: ["status"],
+    ["log", "tail"]: ["logs"], ["attach"]: ["logs", "-f"], ["revert", "undo"]: ["rollback"],
+    ["events", "audit"]: ["history"], ["run"]: ["exec", "-new"], shells: ["exec"], ["port"]: ["port-forward"],
+    ["top", "stats"]: ["job", "usage"], ["images"]: ["image", "list"],
+  ]
+  private static let shells = ["shell", "console", "ssh", "bash", "sh"]
+
+  /// The words to type after `nomad`; nil if `typed` is no such command. `folder` is the folder's application.
+  static func meaning(of typed: [String], _ dispatcher: Dispatcher, folder: () -> String?) -> [String]? {
+    var rest = typed.drop(while: prefixes.contains)
+    // Compose takes its files and its project before the command.
+    var leading: [String] = []
+    while rest.count > 2, rest.first?.hasPrefix("-") == true {
+      leading += rest.prefix(2)
+      rest = rest.dropFirst(2)
+    }
+    guard let word = rest.popFirst() ?? (typed == ["compose"] ? "up" : nil) else { return nil }
+    var line = meanings.first { $0.key.contains(word) }?.value ?? [word]
+    if word == "down", rest.contains(where: ["-v", "--volumes"].contains) { line = ["remove"] }
+    guard let command = dispatcher.command(for: line) else { return nil }
+    guard let spellings = command.spellings else {
+      guard line != [word] else { return nil }
+      return line + (command.commandLine.usage.hasSuffix("<job>") ? [folder() ?? "APPLICATION"] : [])
+    }
+    let options = command.commandLine.options
+    let parts = spellings.parts(of: leading.filter { _ in !command.takesApplication } + rest, options)
+    line += parts.options.filter { words in
+      options.contains { $0.name == words[0].drop { $0 == "-" }.prefix { $0 != "=" } }
+    }.flatMap { $0 }
+    // A release is always of the whole application.
+    guard command.takesApplication else { return line + parts.files }
+    return line + parts.arguments + (shells.contains(word) ? ["sh"] : [])
+  }
+}

@@ -1,0 +1,196 @@
+import Foundation
+import HTTP
+import Testing
+
+@testable import nomad
+
+/// Command lines as people guess them, in the folder of the application `shop`. The cluster also has `blog`.
+@Suite struct VerbTests {
+  /// What a command line comes to.
+  enum Outcome {
+    /// The command sends a request that has these parts.
+    case asks(String, String = "")
+    /// The command fails, changes nothing, and says this.
+    case answers(String)
+  }
+
+  private static let instance = "12ab34cd-0000-0000-0000-000000000000"
+  private let folder: DeployedFolder
+  private var agent: ScriptedAgent { folder.agent }
+
+  init() throws {
+    folder = try DeployedFolder([
+      "shop/compose.yaml": "services:\n  web:\n    image: web:${TAG}\n  db:\n    image: postgres\n",
+      "plain/blog.nomad.hcl": "variable \"a\" {}\njob \"blog\" {\n}\n", "new/compose.yaml": "name: sho\nservices: {}\n",
+      "empty/notes": "",
+    ])
+    agent.directory = folder.root + "/shop"
+    let stubs = [add("blog", ["app"]), add("shop", ["web", "db"])]
+    // A command that has changed something may not follow the outcome, which would never come.
+    agent.respond = { [unowned agent] in
+      $0.method == "GET" && !agent.writes.isEmpty && !$0.target.contains("prefix=")
+        && $0.target.contains(/evaluation|deployment/) ? HTTPResponse(status: 403) : nil
+    }
+    agent.answers["/v1/jobs"] = .array(stubs)
+    agent.answers["/v1/jobs?per_page=20&prefix=sho"] = [stubs[1]]
+    let own: JSONValue = [
+      "ID": .string(Self.instance), "TaskGroup": "web", "Namespace": "default",
+      "Job": ["TaskGroups": [["Name": "web", "Tasks": [["Name": "web"]]]]],
+    ]
+    for prefix in ["12", "12ab34cd"] { agent.answers["/v1/allocations?prefix=" + prefix] = [own] }
+    agent.answers["/v1/allocation/" + Self.instance] = own
+  }
+
+  /// Returns the job's stub.
+  private func add(_ name: String, _ services: [String]) -> JSONValue {
+    let groups = JSONValue.object(JSONObject(members: services.map { .init(name: $0, value: [:]) }))
+    let stub: JSONValue = ["ID": .string(name), "Namespace": "default", "JobSummary": ["Summary": groups]]
+    agent.answers["/v1/jobs?per_page=20&prefix=" + name] = [stub]
+    agent.answers["/v1/jobs?prefix=" + name] = [stub]
+    let blocks: [JSONValue] = services.map { ["Name": .string($0), "Tasks": [["Name": .string($0)]]] }
+    agent.answers["/v1/job/" + name] = ["ID": .string(name), "TaskGroups": .array(blocks)]
+    agent.answers["/v1/job/\(name)/scale"] = ["TaskGroups": groups]
+    let instances: [JSONValue] = services.map { service in
+      let states = JSONObject(members: [.init(name: service, value: ["State": "running"])])
+      return [
+        "ID": .string("of-" + service), "TaskGroup": .string(service), "JobID": .string(name), "DesiredStatus": "run",
+        "ClientStatus": "running", "TaskStates": .object(states),
+      ]
+    }
+    agent.answers["/v1/job/\(name)/allocations"] = .array(instances)
+    return stub
+  }
+
+  private func check(_ line: String, _ outcome: Outcome) {
+    let code = agent.run(line)
+    let sent = agent.requests + [agent.upgraded] + agent.writes.map { $0.target + $0.body.text() }
+    switch outcome {
+    case .asks(let first, let second):
+      let isSent = sent.contains { $0.contains(first) && (second.isEmpty || $0.contains(second)) }
+      #expect(isSent, "\(sent)\n\(agent.errors)")
+    case .answers(let text):
+      let changes = agent.writes.filter { $0.target != "/v1/search" }
+      #expect(code != 0 && changes.isEmpty && agent.errors.contains(text), "\(sent)\n\(agent.errors)")
+    }
+  }
+
+  /// These were written down before any help was read.
+  private static let firstGuesses: [(String, Outcome)] = [
+    ("up", .answers(#""nomad deploy""#)), ("up -d --build", .answers(#""nomad deploy""#)),
+    ("down", .answers(#""nomad stop""#)), ("ps", .answers(#""nomad status""#)), ("ls", .answers(#""nomad status""#)),
+    ("logs", .asks("/v1/logs/shop")), ("logs web", .asks("/v1/logs/shop", "group=web")),
+    ("logs -f web", .asks("follow=true", "group=web")), ("logs --tail 100 web", .asks("per_page=100", "group=web")),
+    ("logs --since 10m web", .asks("since=", "group=web")), ("exec web sh", .asks("/of-web/exec")),
+    ("exec -it web bash", .asks("/of-web/exec", "bash")),
+    ("run --rm web rake db:migrate", .answers("nomad exec -new web rake db:migrate")),
+    ("restart web", .asks("/v1/job/shop/rolling-restart?group=web")),
+    ("scale web=3", .asks("/v1/job/shop/scale", #""Count":3"#)), ("stop -yes", .asks("/v1/job/shop?", "purge=false")),
+    ("start", .answers("run: nomad deploy")), ("rollback", .asks("/v1/job/shop/versions")),
+    ("app logs", .answers(#""nomad logs""#)), ("compose up -d", .answers(#""nomad deploy""#)),
+  ]
+
+  private static let otherGuesses: [(String, Outcome)] = [
+    ("logs web -f", .asks("follow=true", "group=web")), ("logs --follow shop db", .asks("follow=true", "group=db")),
+    ("logs --tail=50 db", .asks("per_page=50", "group=db")), ("logs web --tail 7 -t", .asks("per_page=7", "group=web")),
+    ("logs -n 5 blog", .asks("per_page=5", "job=blog")), ("logs --lines 5 -g panic", .asks("per_page=5", "grep=panic")),
+    ("logs --tail all", .asks("/v1/history/logs", "job=shop")), ("job logs shop web", .asks("/v1/logs/", "group=web")),
+    ("logs wbe", .answers("The services of shop are: ")), ("logs shop wbe", .answers("shop has only these: ")),
+    ("logs -f app", .answers("nomad logs -f blog app")), ("exec shop web sh", .asks("/of-web/exec")),
+    ("exec -T db psql -U postgres", .asks("/of-db/exec", "-U")), ("exec blog ls -l", .asks("/of-app/exec")),
+    ("exec sh", .answers("name one of these services: ")), ("exec -e A=b web sh", .answers("env A=b")),
+    ("run web sh", .answers("nomad exec -new web sh")), ("shell web", .answers(#""nomad exec web sh""#)),
+    ("app exec -i --reuse web bash", .answers(#""nomad exec -i web bash""#)),
+    ("restart", .asks("/v1/job/shop/rolling-restart")), ("restart web db", .asks("group=web", "group=db")),
+    ("restart sho", .answers(#"no application "sho""#)),
+    ("scale -detach web=2 db=0", .asks(#""Group":"db""#, #""Count":0"#)),
+    ("scale shop web 4", .asks(#""Count":4"#)), ("job scale shop web=2", .asks(#""Group":"web""#, #""Count":2"#)),
+    ("scale web=many", .answers("as in web=3")), ("service scale web=2", .answers(#""nomad scale web=2""#)),
+    ("rollback 3", .asks("/v1/job/shop/revert", #""JobVersion":3"#)), ("rollback web", .answers("nomad rollback shop")),
+    ("stop", .answers("-yes skips the question")), ("stop web", .answers("nomad scale shop web=0")),
+    ("stop shop web", .answers("nomad scale shop web=0")), ("down -v", .answers(#""nomad remove""#)),
+    ("rm blog", .answers(#""nomad remove blog""#)), ("remove web", .answers("nomad deploy")),
+    ("remove -yes", .answers("nomad remove -yes shop")), ("history", .asks("/v1/timeline", "job=shop")),
+    ("events --since 1h", .answers(#""nomad history --since 1h""#)), ("stats", .answers(#""nomad job usage shop""#)),
+    ("status web", .asks("/v1/job/shop/summary")), ("ps -a", .answers(#""nomad status""#)),
+    ("compose -f prod.yml -p x up web", .answers(#""nomad deploy -name x prod.yml""#)),
+    ("pull", .answers(#""nomad deploy -pull""#)), ("port-forward db 5432", .asks("allocID=of-db")),
+    ("init --client", .answers("nomadd init --client")), ("setup", .answers("nomadd init --client")),
+  ]
+
+  @Test(arguments: firstGuesses + otherGuesses)
+  func `a guess works, or is answered with the line to type`(line: String, outcome: Outcome) { check(line, outcome) }
+
+  private static let nomads: [(String, Outcome)] = [
+    ("logs 12ab34cd web", .asks("/fs/logs/12ab34cd", "task=web")), ("logs -stderr 12a", .asks("/fs/logs/", "stderr")),
+    ("logs -tail 12 web", .asks("/fs/logs/12ab34cd")), ("logs -job blog", .asks("/v1/job/blog/allocations?all=false")),
+    ("exec 12ab34cd ls -h", .asks("/12ab34cd-", "-h")), ("exec -task web 12 ls", .asks("/12ab34cd-", "/exec")),
+    ("stop -purge blog", .asks("/v1/job/blog?", "purge=true")), ("stop shop blog", .asks("/v1/job/blog?")),
+    ("status", .asks("/v1/overview")), ("status 12", .asks("/v1/search", #""12""#)),
+  ]
+
+  @Test(arguments: nomads) func `what Nomad's command accepts means the same`(line: String, outcome: Outcome) {
+    check(line, outcome)
+  }
+
+  private static let elsewhere: [(String, String, Outcome)] = [
+    ("plain", "exec ls", .asks("/of-app/exec")), ("empty", "logs", .answers("nomad logs NAME")),
+    ("empty", "logs web", .answers("nomad logs shop web")),
+    ("empty", "scale web=2", .answers("nomad scale shop web=2")),
+    ("empty", "history", .asks("/v1/timeline")), ("new", "restart", .answers("sho, the application of this folder")),
+  ]
+
+  @Test(arguments: elsewhere)
+  func `the folder decides which application is meant`(name: String, line: String, outcome: Outcome) {
+    agent.directory = folder.root + "/" + name
+    check(line, outcome)
+  }
+
+  @Test func `a word that is an application and a service is not guessed`() {
+    _ = add("db", ["main"])
+    check("restart db", .answers("db is an application, and also a service of shop"))
+    check("restart shop db", .asks("/v1/job/shop/rolling-restart?group=db"))
+    check("stop db", .asks("/v1/job/db?"))
+  }
+
+  @Test func `the first help and that of each verb fit a screen`() {
+    agent.run("-help")
+    let verbs = agent.output.matches(of: #/(?m)^ {4}([a-z-]+) {4}/#).map { String($0.1) }
+    #expect(verbs.count == 12 && verbs.contains("logs") && agent.output.count { $0 == "\n" } <= 24)
+    for verb in verbs {
+      #expect(agent.run(verb + " -help") == 0 && agent.output.count { $0 == "\n" } <= 26, "\(agent.output)")
+      #expect(agent.output.split(separator: "\n").prefix(3).contains { $0.hasPrefix("    nomad " + verb) })
+    }
+  }
+
+  @Test(arguments: [
+    ("logs w", "web\n"), ("exec blog ", "app\n"), ("volume restore d", "data\n"), ("node drain a", "ash\n"),
+  ])
+  func `services, volumes and hosts are completed by name`(line: String, names: String) {
+    agent.answers["/v1/volumes?type=host"] = [["Name": "data"]]
+    agent.answers["/v1/nodes"] = [["Name": "ash"]]
+    agent.variables["COMP_LINE"] = "nomad " + line
+    #expect(agent.run("") == 0 && agent.output == names, "\(agent.requests)")
+  }
+
+  @Test func `-json prints only JSON, with times in one form`() throws {
+    #expect(agent.run("scale -json -detach web=2") == 0)
+    let outcome = try JSONValue(parsing: Array(agent.output.utf8))
+    #expect(outcome["Application"] == "shop" && outcome["Time"]?.string?.hasSuffix("Z") == true)
+    let given: JSONValue = [["At": 1_800_000_000_123, "StartTime": 1_800_000_000_123_456_789, "MinHealthyTime": 10]]
+    let text: JSONValue = "2027-01-15T08:00:00.123Z"
+    #expect(given.withTimesAsText == [["At": text, "StartTime": text, "MinHealthyTime": 10]])
+  }
+
+  @Test(arguments: [
+    ("E: Unexpected response code: 400 (done (index: 6)); go on", "E: done (index: 6); go on"),
+    ("Unexpected response code: 500 (rpc error: RPC Error:: 400,no :-( way)", "no :-( way"),
+    ("Unexpected response code: 502 ()", "the agent gave no reason"),
+    ("alloc lookup failed: index error: Invalid UUID: encoding/hex: invalid byte", "nothing has this name or ID"),
+    (#"index: strconv.Atoi: parsing "x": invalid syntax"#, #"index: "x" is not a valid number"#),
+  ])
+  func `no error shows an HTTP status or a Go function`(given: String, shown: String) {
+    let console = Console(isLive: false)
+    console.error(given)
+    #expect(console.errors == shown + "\n")
+  }
+}
