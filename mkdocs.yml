@@ -27,6 +27,7 @@ markdown_extensions:
 nav:
   - Start:
       - Overview: README.md
+      - docs/guide/one-server.md
       - docs/guide/concepts.md
       - docs/guide/requirements.md
       - docs/guide/install.md

@@ -305,7 +305,10 @@ final class InitCommand {
     let local = try given.localHTTPAddress()
     text += "    Behind a firewall, run `ssh -L \(local.port):\(local) THIS-HOST`, and put localhost into the link.\n"
     text += "    A browser has to trust the CA; `nomadd browser-ca` prints it, limited to this server.\n"
-    guard signsIn, given.isClient else { return text }
+    guard signsIn else { return text }
+    guard given.isClient else {
+      return text + "    This host runs no applications. If it should, run `nomadd init --client` now.\n"
+    }
     return text + "    To start an application, run `nomad deploy` in the folder of its Compose file or job file.\n"
   }
 }

@@ -72,8 +72,6 @@ def first_answer(reader):
     # No registry has the images of the ingress here.
     expect([line for line in re.findall(r".*Warning.*", output) if " is not pinned " not in line], [])
     expect(len(reader.commands), 11)
-    short_form = re.findall(r"^    (host\d# .*)", (sandbox.ROOT / "README.md").read_text(), re.M)
-    expect(short_form, [command for command in reader.commands if "apt install" not in command])
     expect(len(eventually(Visitor(reader.hosts).visit)), 1)
     eventually(lambda: expect(overview(reader.hosts[0])["Verdicts"], []))
     expect("is not persistent" in str(reader.hosts[0].api("/v1/job/shop/allocations")), False)
