@@ -115,7 +115,7 @@ import Workload
   @Test func `a volume is looked for elsewhere only if its own node has set it aside`() throws {
     try addTarget(["HostVolumes": Self.offering(["a": Self.a])])
     func home() throws -> String? {
-      server.state.newHome(of: try #require(server.state.hostVolumes.first { $0.config.id == Self.a }))?.name
+      try #require(server.state.hostVolumes.first { $0.config.id == Self.a }).newHome(in: server.state)?.name
     }
     #expect(try home() == nil)
     let own: JSONObject = ["ID": LoneServer.nodeID, "Name": "box", "HostVolumes": Self.offering(["b": Self.b])]
@@ -147,7 +147,7 @@ import Workload
   @Test func `what has begun goes first, and the others say for what they wait`() throws {
     var activity = VolumeActivity()
     activity.change = VolumeChange(.move, of: Self.a)
-    let job = try #require(server.state.writers(of: server.state.hostVolumes).first)
+    let job = try #require(server.state.hostVolumes.writers(in: server.state).first)
     let node = try NodeID(LoneServer.nodeID.string ?? "")
     let release = "the release of version 0 of \(job.key.id)"
     let deployment = try #require(server.state.latestDeployment(of: job.key))

@@ -69,7 +69,7 @@ final class DataLedger {
   /// The servers must keep their note of a copy with such writes until it has the path that users are shown.
   private func checkReports(of volume: HostVolumeConfig) {
     guard !unreported.isEmpty, let state else { return }
-    let copies = state.abandonedCopies(ofVolume: volume.id)
+    let copies = volume.abandonedCopies(in: state)
     // Who brings the volume back to that node is shown its former copy there.
     unreported.subtract([volume.nodeID] + copies.filter { !$0.path.isEmpty }.map(\.nodeID))
     require(unreported.isSubset(of: copies.map(\.nodeID)), "writes to a replaced copy have vanished in silence")

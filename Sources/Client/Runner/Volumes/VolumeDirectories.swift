@@ -101,8 +101,8 @@ struct VolumeDirectories: Sendable {
     guard fsync(directory) == 0 else { throw VolumeFailure(cannot: "write \(parent)") }
   }
 
-  /// Gives the volume's directory, if there is one, a name under which nothing uses it. With `abandonedAt`, it also tells
-  /// whether anything in it has changed since.
+  /// Gives the volume's directory, if there is one, a name under which nothing uses it. With `abandonedAt`, it also
+  /// tells whether anything in it has changed since.
   func retire(abandonedAt: WallTime? = nil) throws -> VolumeProgress {
     var progress = VolumeProgress()
     progress.result = VolumeSnapshot()

@@ -14,6 +14,7 @@ enum VolumeCopiesCommand {
       help: "Lists the former copies of all host volumes, or of one. Not in HashiCorp's Nomad CLI.",
       options: [
         Option(.delete, help: "Delete the listed copies. The volumes stay. Needs node:write."),
+        JobCommands.json,
         Option(.yes, help: "Do not ask for confirmation."),
       ], run: run)
   }
@@ -26,6 +27,13 @@ enum VolumeCopiesCommand {
       let name = { (copy: FormerCopy) in volumes.first { $0.id == copy.volumeID }?.name ?? copy.volumeID }
       let found = try client.list("/v1/nodes", of: NodeView.self).flatMap { try copies(on: $0.id, client) }
         .filter { _, copy in call.arguments.allSatisfy([copy.name, copy.volumeID, name(copy)].contains) }
+      if call.wantsJSONOrTemplate {
+        guard !call.flags.bool(.delete) else { return call.failWithUsage("-json only lists; leave out -delete") }
+        let rows: [JSONValue] = found.map {
+          ["Volume": .string(name($1)), "NodeName": .string($0.name), "Copy": .string($1.name)]
+        }
+        return call.printJSONOrTemplate(.array(rows))
+      }
       guard !found.isEmpty else {
         call.console.print("No former copies")
         return 0

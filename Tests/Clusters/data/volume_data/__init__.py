@@ -71,6 +71,7 @@ def restore_in_place(site):
 @STEPS.add
 def former_copies(site):
     eventually(lambda: expect(site.nomad("volume copies").count(".former-1"), 2), 90, 1)
+    expect(site.nomad("volume copies -json").count('"Volume": "db"'), 2)
     site.refuses("volume copies -delete", "no answer", "-yes")
     expect_in(site.nomad("volume copies -delete", 1, answer="n\n"), "Nothing was changed")
     site.follow("troubleshooting.md", "$ nomad volume copies")

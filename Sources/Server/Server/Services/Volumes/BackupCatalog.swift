@@ -72,7 +72,7 @@ struct BackupCatalog {
 
   /// Of the job's volumes, the one whose restore has last undone a step; nil if none has.
   func lastUndoing(of job: Job) throws -> VolumeHistory? {
-    let own = try state.hostVolumes(writtenBy: job).compactMap { try history(of: $0.config.id) }
+    let own = try job.writtenVolumes(in: state).compactMap { try history(of: $0.config.id) }
     return own.compactMap { history in history.stepsUndoneAt.map { ($0, history) } }.max { $0.0 < $1.0 }?.1
   }
 
@@ -146,45 +146,45 @@ extension VolumeBackupObservations {
     }
     for var history in histories where history.isVisible(with: rights) {
       if !rights.isManagement { history.hideRepository() }
-      let holder = history.kind == .dynamic ? state.strayHolders(of: history.volume).first : nil
+      let holder = history.kind == .dynamic ? history.volume.strayHolders(in: state).first : nil
       add(history, on: history.volume.node.flatMap(state.node), holder: holder, in: catalog.repository, at: now)
       for copy in history.abandonedCopies {
         if let node = (try? NodeID(copy.nodeID)).flatMap(state.node) { add(copy, of: history, on: node) }
       }
     }
     let restored = histories.filter { $0.stepsUndoneAt != nil && $0.isVisible(with: rights) }
-    for job in state.writers(of: restored.map(\.volume)) {
+    for job in restored.map(\.volume).writers(in: state) {
       // A record that cannot be read has a diagnostic of its own.
       if let history = try? catalog.lastUndoing(of: job) { add(job, restoredIn: history) }
     }
   }
 }
 
-extension StateStore {
+extension HostVolumeConfig {
   /// For the simulator's checks. Empty also if the volume's record cannot be read.
-  package func abandonedCopies(ofVolume id: String) -> [AbandonedCopy] {
-    (try? BackupCatalog(self).history(of: id))?.abandonedCopies ?? []
+  package func abandonedCopies(in state: StateStore) -> [AbandonedCopy] {
+    (try? BackupCatalog(state).history(of: id))?.abandonedCopies ?? []
   }
+}
 
+extension HostVolume {
   /// The ready nodes that offer the volume, if the node of its record is down or has stopped offering it.
-  func strayHolders(of volume: HostVolume) -> [Node] {
-    let status = volume.node.flatMap(status(ofNode:)) ?? Node.down
-    guard status == Node.down || volume.state == HostVolume.unavailable else { return [] }
+  func strayHolders(in state: StateStore) -> [Node] {
+    let status = node.flatMap(state.status(ofNode:)) ?? Node.down
+    guard status == Node.down || self.state == HostVolume.unavailable else { return [] }
     var holders: [Node] = []
-    forEachNode { node in
-      if node.status == Node.ready, node.volumeIDs[volume.config.name] == volume.config.id { holders.append(node) }
-    }
+    state.forEachNode { if $0.status == Node.ready, $0.volumeIDs[config.name] == config.id { holders.append($0) } }
     return holders
   }
 
   /// The node to which the volume has moved unknown to this state, which was restored from before that.
   ///
-  /// An interrupted move can leave a second copy too, which is outdated. So the node of the record must show that it has
-  /// set the volume aside, and is not merely unable to offer it.
-  func newHome(of volume: HostVolume) -> Node? {
-    guard volume.state == HostVolume.unavailable, let former = volume.node.flatMap(node), former.status == Node.ready,
-      FormerCopy.all(in: former.attribute(FormerCopy.attribute)).contains(where: { $0.volumeID == volume.config.id }),
-      case let holders = strayHolders(of: volume), holders.count == 1
+  /// An interrupted move can leave a second copy too, which is outdated. So the node of the record must show that it
+  /// has set the volume aside, and is not merely unable to offer it.
+  func newHome(in state: StateStore) -> Node? {
+    guard self.state == HostVolume.unavailable, let former = node.flatMap(state.node), former.status == Node.ready,
+      FormerCopy.all(in: former.attribute(FormerCopy.attribute)).contains(where: { $0.volumeID == config.id }),
+      case let holders = strayHolders(in: state), holders.count == 1
     else { return nil }
     return holders[0]
   }

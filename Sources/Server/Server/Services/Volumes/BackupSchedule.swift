@@ -119,7 +119,7 @@ struct BackupSchedule {
 
   private static func findings(in state: StateStore) -> [Duty] {
     state.hostVolumes.compactMap { volume in
-      state.newHome(of: volume).map {
+      volume.newHome(in: state).map {
         Duty(change: VolumeChange(.find, of: volume.config.id), node: $0.id, pause: .seconds(30))
       }
     }

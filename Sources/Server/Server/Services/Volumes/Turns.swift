@@ -29,7 +29,7 @@ struct Turns {
   /// during its copy. A reboot has waited for it. O(jobs)
   func awaited(by change: VolumeChange, hasBegun: Bool = false) -> String? {
     if !hasBegun, let reboot = reboot(awaitedBy: change) { return reboot }
-    return ignoresReleases ? nil : state.writers(of: volumes(of: change)).lazy.compactMap(release).first
+    return ignoresReleases ? nil : volumes(of: change).writers(in: state).lazy.compactMap(release).first
   }
 
   /// The part of `awaited(by:)` that closes a node, and so makes the change look impossible for a while.
@@ -46,7 +46,7 @@ struct Turns {
 
   /// For a release that has not changed any instance yet.
   func awaited(byReleaseOf job: Job) -> String? {
-    let volumes = state.hostVolumes(writtenBy: job)
+    let volumes = job.writtenVolumes(in: state)
     guard !volumes.isEmpty else { return nil }
     return change(of: volumes, among: activities.filter { $0.phase == .switching })
       ?? reboot(of: volumes.map(\.config.nodeID))
@@ -57,7 +57,7 @@ struct Turns {
     let volumes = state.hostVolumes(on: node)
     let arriving = activities.filter { $0.change.nodeID == "\(node)" }.map(\.change.volumeID)
     return change(of: volumes + state.hostVolumes.filter { arriving.contains($0.config.id) }, among: activities)
-      ?? state.writers(of: volumes).lazy.compactMap(release).first
+      ?? volumes.writers(in: state).lazy.compactMap(release).first
   }
 
   /// For a drain, before it stops an instance that writes to a volume. A drain's deadline does not ask.

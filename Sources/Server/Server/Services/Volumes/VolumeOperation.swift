@@ -134,7 +134,7 @@ struct VolumeOperation {
     }
     switch step {
     case .backup:
-      versions = plan.parts.map { core.replica.state.releasedVersion(writingTo: $0.target) }
+      versions = plan.parts.map { $0.target.releasedVersion(in: core.replica.state) }
       return work([.backup], "Backing up")
     case .probeFromLeader, .probeFromTarget: return probe(fromLeader: step == .probeFromLeader, &core)
     case .awaitTurn: return .turn(until: core.now.instant + Self.stopTimeout, askAt: core.now.instant)
@@ -493,7 +493,7 @@ struct VolumeOperation {
     (cost.pause, cost.duration) = (pause, core.now.wall - began)
     cost.copiedBytes = plan.parts.filter { $0.target.config.bytes == 0 }
       .reduce(0) { $0 + min(max(0, $1.history.snapshots.first?.bytes ?? 0), 1 << 50) }
-    cost.setsOfApplication = count(state.writers(of: plan.parts.map(\.target)).flatMap(state.hostVolumes(writtenBy:)))
+    cost.setsOfApplication = count(plan.parts.map(\.target).writers(in: state).flatMap { $0.writtenVolumes(in: state) })
     cost.setsOfCluster = count(state.hostVolumes)
     for index in plan.parts.indices { plan[index].history.affordableInterval = cost.interval }
     if pause > .zero { remarks.append("Tasks were paused for \(pause.nanoseconds / 1_000_000) ms.") }
@@ -520,12 +520,12 @@ struct VolumeOperation {
   }
 }
 
-extension StateStore {
+extension HostVolume {
   /// See `VolumeSnapshot.version`. A version whose release has failed has left the former one running.
-  fileprivate func releasedVersion(writingTo volume: HostVolume) -> UInt64? {
-    let jobs = writers(of: [volume])
+  fileprivate func releasedVersion(in state: StateStore) -> UInt64? {
+    let jobs = [self].writers(in: state)
     guard jobs.count == 1 else { return nil }
-    return (versions(of: jobs[0].key).first { $0.isStable && !$0.isStopped } ?? jobs[0]).version
+    return (state.versions(of: jobs[0].key).first { $0.isStable && !$0.isStopped } ?? jobs[0]).version
   }
 }
 

@@ -135,7 +135,7 @@ struct VolumePlan {
       snapshot.isVerified = !history.snapshots.contains { $0.isVerified && now - $0.time < Self.verificationInterval }
       steps = [.checkWriter, .backup, .record]
     case (.move, _): try planMove(change, state)
-    case (.find, _): if let home = state.newHome(of: target) { try planFind(on: home, state) }
+    case (.find, _): if let home = target.newHome(in: state) { try planFind(on: home, state) }
     case (.retire, _):
       source = try Self.workingNode(change.nodeID, state).id
       // A state that was restored from before a move names a node which no longer has the volume.
@@ -181,10 +181,10 @@ struct VolumePlan {
     try Self.requireOwnDirectory(target)
     // This makes the command repeatable for a caller who has missed its outcome.
     if (try? NodeID(change.nodeID)) == source { return }
-    if let holder = state.strayHolders(of: target).first(where: { $0.id == (try? NodeID(change.nodeID)) }) {
+    if let holder = target.strayHolders(in: state).first(where: { $0.id == (try? NodeID(change.nodeID)) }) {
       guard change.isForced else {
         throw RequestError.invalid(
-          "the volume's own host does not offer it, and \(holder.name) has a copy that may be outdated; -force uses that"
+          "its own host does not offer it, and \(holder.name) has a copy that may be outdated; -force uses that"
         )
       }
       return try planFind(on: holder, state)
@@ -276,7 +276,7 @@ struct VolumePlan {
         if mayRun { self[index].history.abandonedCopies = copies.suffix(7) + [copy] }
       }
       guard isRestore, case let time = self[index].snapshot.time else { continue }
-      let steps = state.writers(of: [self[index].target]).flatMap { state.allocations(of: $0.key) }.filter(\.isStep)
+      let steps = [self[index].target].writers(in: state).flatMap { state.allocations(of: $0.key) }.filter(\.isStep)
       // The first time is by the leader's clock. The second catches a step that a backup has given up waiting for.
       let hasRunSince = steps.contains { step in
         step.createTime > time || !step.clientStatus.hasEnded

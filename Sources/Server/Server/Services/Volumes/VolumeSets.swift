@@ -43,22 +43,22 @@ extension Job {
     let requests = self.groups.flatMap { $0.volumes.values }.filter { $0.type != "csi" && !$0.isReadOnly }
     return Set(requests.map { ScopedName($0.source, in: key.namespace) })
   }
+
+  /// The dynamic volumes that it asks to write to. O(volumes), unless it asks for none.
+  func writtenVolumes(in state: StateStore) -> [HostVolume] {
+    let sources = writtenSources
+    return sources.isEmpty ? [] : state.hostVolumes.filter { sources.contains($0.config.source) }
+  }
 }
 
-extension StateStore {
+extension [HostVolume] {
   /// The jobs that ask to write to one of these volumes, stopped ones included. O(jobs)
-  func writers(of volumes: [HostVolume]) -> [Job] {
-    let sources = Set(volumes.map(\.config.source))
+  func writers(in state: StateStore) -> [Job] {
+    let sources = Set(map(\.config.source))
     var jobs: [Job] = []
     guard !sources.isEmpty else { return [] }
-    forEachJob { if !$0.writtenSources.isDisjoint(with: sources) { jobs.append($0) } }
+    state.forEachJob { if !$0.writtenSources.isDisjoint(with: sources) { jobs.append($0) } }
     return jobs
-  }
-
-  /// O(volumes), unless the job asks for none.
-  func hostVolumes(writtenBy job: Job) -> [HostVolume] {
-    let sources = job.writtenSources
-    return sources.isEmpty ? [] : hostVolumes.filter { sources.contains($0.config.source) }
   }
 }
 
