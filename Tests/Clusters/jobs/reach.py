@@ -55,6 +55,7 @@ class Site:
         create = "nomad acl token create -json -namespace team -policy {} 2>/dev/null"
         self.tokens = {role: json.loads(self.server.run(create.format(role)))["SecretID"]
                        for role in ("deployer", "viewer")}
+        self.server.run("nomad network allow -namespace team shop jobs hosts metadata")
         self.release("first")
         eventually(lambda: self.run("nomad job exec shop db redis-cli ping"), 180, 1)
 
