@@ -24,6 +24,7 @@ import Testing
       history("a", "db", "dynamic", hours: [12]), history("b", "files", "dynamic", hours: [12]),
       history("c", "logs", "dynamic", node: "2", hours: [13]), history("d", "db", "deleted", hours: [5]),
       history("e", "files", "deleted", hours: [5]), history("f", "other", "dynamic", hours: [11]),
+      history("g", "other", "deleted", node: "2", hours: [14]),
     ],
     "Jobs": ["a": ["shop"], "b": ["shop"], "c": ["shop"], "f": ["blog"]],
   ])
@@ -47,6 +48,10 @@ import Testing
     let refusal = try #require(throws: ClientError.self) { try plan(0) }.text
     #expect(refusal.contains("-snapshot db5") && refusal.contains("-snapshot db12"))
     #expect(try plan(0, hour: 500).snapshot.id == "db12")
+  }
+
+  @Test func `a deleted volume does not replace one of its name that was there beside it`() throws {
+    #expect(try plan(6).volumes.map(\.volume.id) == ["g"] && plan(5).snapshot.id == "other11")
   }
 
   @Test func `the question names the releases since, and says to switch a silent host off`() throws {

@@ -20,7 +20,8 @@ struct RestorePlan {
     self.list = list
     // Jobs use the volume that has the name now.
     volumes = named.map { one in
-      one.kind == "deleted" ? list.volumes.first { $0.kind == "dynamic" && $0.isNamesake(of: one) } ?? one : one
+      let successors = list.volumes.filter { $0.kind == "dynamic" && one.precedes($0) }
+      return successors.count == 1 ? successors[0] : one
     }
     let first = volumes[0]
     let wanted = wanted.isEmpty && named[0].kind == "deleted" ? named[0].snapshots.first?.id ?? "" : wanted
@@ -28,7 +29,7 @@ struct RestorePlan {
     guard takesCompanions else { return }
     for other in list.volumes where other.volume.pluginID == "mkdir" && other.kind == first.kind {
       guard other.volume.nodeID == first.volume.nodeID, other.volume.namespace == first.volume.namespace,
-        !volumes.contains(where: other.isNamesake),
+        !volumes.contains(where: { $0.volume.name == other.volume.name }),
         list.restorableSnapshots(of: other).contains(where: { $0.timeNanos == snapshot.timeNanos })
       else { continue }
       volumes.append(other)

@@ -42,9 +42,7 @@ struct VolumeChanges {
     var found = all.filter { $0.volume.name == word }
     if found.isEmpty { found = all.filter { Identifier(word).identifies($0.volume.id) } }
     if found.contains(where: { $0.kind != "deleted" }) { found.removeAll { $0.kind == "deleted" } }
-    if found.allSatisfy({ $0.kind == "deleted" && $0.isNamesake(of: found[0]) }) {
-      found = found.max { $0.snapshots.first?.timeNanos ?? 0 < $1.snapshots.first?.timeNanos ?? 0 }.map { [$0] } ?? []
-    }
+    found = found.filter { one in !found.contains(where: one.precedes) }
     guard found.count == 1 else {
       let problem = found.isEmpty ? "no volume matches" : "several volumes match"
       throw ClientError(text: "\(problem) \(word.goQuoted); 'nomad volume backup status' lists their IDs")
@@ -213,21 +211,20 @@ extension VolumeBackupsView {
   /// The IDs of the jobs that write to the volume.
   func jobs(of id: String) -> [String] { json["Jobs"]?.texts(id) ?? [] }
 
-  /// The volume's snapshots, followed by those of the deleted volumes that had its name.
+  /// The volume's snapshots, followed by those of its predecessors.
   func restorableSnapshots(of history: VolumeHistoryView) -> [VolumeSnapshotView] {
-    let former = volumes.filter {
-      $0.kind == "deleted" && $0.volume.id != history.volume.id && $0.isNamesake(of: history)
-    }
-    return history.snapshots + former.flatMap(\.snapshots).sorted { $0.timeNanos > $1.timeNanos }
+    history.snapshots
+      + volumes.filter { $0.precedes(history) }.flatMap(\.snapshots).sorted { $0.timeNanos > $1.timeNanos }
   }
 }
 
 extension VolumeHistoryView {
   var label: String { kind == "state" ? "(cluster state)" : volume.name }
 
-  /// What a deleted namespace has left is no part of a later one of its name.
-  func isNamesake(of other: VolumeHistoryView) -> Bool {
-    volume.name == other.volume.name && volume.namespace == other.volume.namespace
-      && json.flag("IsOrphaned") == other.json.flag("IsOrphaned") && kind != "static" && other.kind != "static"
+  /// Whether this one was deleted and the other made in its place, by the servers' rule.
+  func precedes(_ other: VolumeHistoryView) -> Bool {
+    kind == "deleted" && other.kind != "static" && json.flag("IsOrphaned") == other.json.flag("IsOrphaned")
+      && volume.id != other.volume.id && volume.name == other.volume.name && volume.namespace == other.volume.namespace
+      && snapshots.allSatisfy { $0.timeNanos < other.volume.json.integer("CreateTime") }
   }
 }

@@ -128,9 +128,10 @@ export function activity(all, volume) {
     !last.HasEnded && last.SentBytes > 0 && ` (${bytes(last.SentBytes)} sent)`);
 }
 
-/** Its own, and those of the deleted volumes that had its name. */
-const restorable = (all, volume) => all.Volumes.filter(({Kind, IsOrphaned, Volume}) => Volume.ID === volume.ID ||
-  (Kind === 'deleted' && !IsOrphaned && Volume.Name === volume.Name && Volume.Namespace === volume.Namespace))
+/** Its own, and those of the deleted volumes in whose place it was made. */
+const restorable = (all, volume) => all.Volumes.filter(({Kind, IsOrphaned, Volume, Snapshots}) =>
+  Volume.ID === volume.ID || (Kind === 'deleted' && !IsOrphaned && Volume.Name === volume.Name &&
+    Volume.Namespace === volume.Namespace && Snapshots.every(each => each.Time < volume.CreateTime)))
   .flatMap(each => each.Snapshots);
 
 export const snapshots = (all, volume) => all && section('Snapshots',

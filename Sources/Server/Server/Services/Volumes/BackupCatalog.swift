@@ -59,15 +59,9 @@ struct BackupCatalog {
     return history.kind == .deleted && history.snapshots.isEmpty && history.missing.isEmpty ? nil : history
   }
 
-  /// The volume's snapshots, followed by those of the deleted volumes that had its name, as an application has left
-  /// them that was removed and deployed again.
+  /// The volume's snapshots, followed by those of its predecessors.
   func restorableSnapshots(of history: VolumeHistory) -> [VolumeSnapshot] {
-    let former = histories().filter {
-      $0.kind == .deleted && $0.id != history.id && $0.isOrphaned == history.isOrphaned
-        && ($0.volume.config.name, $0.volume.config.namespace)
-          == (history.volume.config.name, history.volume.config.namespace)
-    }
-    return history.snapshots + (history.kind == .static ? [] : former.flatMap(\.snapshots).sorted { $0.time > $1.time })
+    history.snapshots + histories().filter { $0.precedes(history) }.flatMap(\.snapshots).sorted { $0.time > $1.time }
   }
 
   /// Of the job's volumes, the one whose restore has last undone a step; nil if none has.
@@ -121,6 +115,15 @@ struct BackupCatalog {
 extension VolumeHistory {
   /// Static volumes, the servers' state and what a deleted namespace has left belong to no namespace.
   var needsManagement: Bool { kind == .static || kind == .state || isOrphaned }
+
+  /// Whether this one was deleted and the other made in its place, as when an application is removed and deployed
+  /// again. Volumes of one name on several nodes have been there together, and have nothing to do with each other.
+  func precedes(_ other: VolumeHistory) -> Bool {
+    let (old, new) = (volume.config, other.volume.config)
+    return kind == .deleted && other.kind != .static && isOrphaned == other.isOrphaned && old.id != new.id
+      && (old.name, old.namespace) == (new.name, new.namespace)
+      && snapshots.allSatisfy { $0.time < other.volume.createTime }
+  }
 
   fileprivate mutating func hideRepository() {
     if !failure.isEmpty, !isFailurePublic { failure = BackupCatalog.hiddenFailure }

@@ -224,7 +224,7 @@ struct VolumePlan {
       try Self.requireOwnDirectory(target)
       steps = [.restore, .withhold, .stop, .noteLosses, .adopt, .commit]
     } else {
-      if change.name.isEmpty { try requireNoSuccessor(state) }
+      if change.name.isEmpty { try requireNoSuccessor(catalog) }
       if !change.name.isEmpty {
         target.config.id = newID
         target.config.name = change.name
@@ -249,16 +249,13 @@ struct VolumePlan {
   }
 
   /// Jobs would go on using the successor, and never see the restored data.
-  private func requireNoSuccessor(_ state: StateStore) throws(RequestError) {
-    let own = history.volume.config
-    guard
-      let successor = state.hostVolumes.first(where: {
-        ($0.config.name, $0.config.namespace) == (own.name, own.namespace) && $0.createTime > snapshot.time
-      })
-    else { return }
+  private func requireNoSuccessor(_ catalog: BackupCatalog) throws(RequestError) {
+    guard let successor = catalog.histories().first(where: { $0.kind == .dynamic && history.precedes($0) }) else {
+      return
+    }
     throw .invalid(
-      "\(own.name) has been made anew; 'nomad volume restore -snapshot \(snapshot.id.prefix(8)) "
-        + "\(successor.config.id.prefix(8))' gives it this data")
+      "\(history.volume.config.name) has been made anew; 'nomad volume restore -snapshot \(snapshot.id.prefix(8)) "
+        + "\(successor.id.prefix(8))' gives it this data")
   }
 
   /// Notes in each `history` what replacing the volume gives up. Call it when the tasks of a ready source have ended.
