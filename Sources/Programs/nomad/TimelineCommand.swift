@@ -36,7 +36,7 @@ enum TimelineCommand {
 
   static func makeForJob() -> Subcommand {
     Subcommand(
-      words: ["job", "timeline"], synopsis: "Show what happened to a job", usage: "[options] <job>",
+      words: ["job", "timeline"], synopsis: "Show what happened to a job", usage: "[options] <job> [<group>]",
       help: """
         Lists a job's releases, crashes with their last words, moves and problems, oldest
         first. The job may have been removed since, so give its whole ID.
@@ -44,8 +44,8 @@ enum TimelineCommand {
         """,
       options: options
     ) { call in
-      guard call.arguments.count == 1, !call.arguments[0].isEmpty else {
-        return call.failWithUsage("This command takes one argument: <job>")
+      guard (1...2).contains(call.arguments.count), !call.arguments[0].isEmpty else {
+        return call.failWithUsage("This command takes one or two arguments: <job> [<group>]")
       }
       guard let client = call.client() else { return 1 }
       return show([("job", call.arguments[0])], client, call)
@@ -81,9 +81,18 @@ enum TimelineCommand {
       }
       return call.fail("There is no timeline: this agent or its leader runs Nomad.")
     }
-    if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(timeline.json) }
-    for entry in timeline.entries.reversed() { call.console.print(text(of: entry, call.console)) }
-    if timeline.entries.isEmpty {
+    // The entries about the whole job, such as its releases, concern each of its groups.
+    let group = call.arguments.count == 2 ? call.arguments.joined(separator: ".") + "." : ""
+    let entries = timeline.entries.filter {
+      $0.subject == call.arguments.first || ($0.subject.replacing("/", with: ".") + ".").hasPrefix(group)
+    }
+    if call.wantsJSONOrTemplate {
+      var object = timeline.json.object ?? JSONObject()
+      object["Entries"] = entries.json
+      return call.printJSONOrTemplate(.object(object))
+    }
+    for entry in entries.reversed() { call.console.print(text(of: entry, call.console)) }
+    if entries.isEmpty {
       let subject = filter.first { $0.0 == "job" }.map { " about a job named \($0.1.goQuoted)" } ?? ""
       call.console.print("Nothing is recorded\(subject) from \(time(timeline.since)) to \(time(timeline.until)).")
     }

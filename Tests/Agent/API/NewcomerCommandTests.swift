@@ -15,7 +15,7 @@ import Testing
     ("var delete x", 1, #"did you mean "nomad var purge"?"#), ("join x", 1, "Run 'nomadd join'."),
     ("queue status", 1, #""nomad queue" is not available"#),
     ("volume snapshot", 1, #""nomad volume snapshot" is not available"#),
-    ("status", 1, "Hint: No agent listens on 127.0.0.1:4646. Start one ('nomadd --dev'"),
+    ("status", 1, "Hint: No agent listens on 127.0.0.1:4646. Start one ('nomadd init --client'"),
     (
       "status -address=http://s1:4647", 1,
       "RPC port, and this command needs HTTP; set NOMAD_ADDR or -address to http://s1:4646"

@@ -13,6 +13,10 @@ import Testing
       "/app/db.js:3", "  throw error;", "  ^", "", "!Error: connect ECONNREFUSED", "!    at connect (/app/db.js:3:9)",
       "*    at step% (node:internal/main:%:1)", "  code: 'ECONNREFUSED'", "}", "", "!Node.js v22.11.0",
     ],
+    "Node.js without a module": [
+      "  throw err;", "  ^", "", "!Error: Cannot find module 'left-pad'", "Require stack:", "- /app/web.js",
+      "*    at step% (node:internal/main:%:1)", "  code: 'MODULE_NOT_FOUND',", "}", "", "Node.js v20.20.2",
+    ],
     "Node.js under Yarn": [
       "!TypeError: x is not a function", "*    at step% (/app/a.js:%:1)", "", "Node.js v22.11.0",
       "error Command failed with exit code 1.", "info Visit the documentation.", "Done in 2s.", "Stopping.",

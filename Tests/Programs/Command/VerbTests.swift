@@ -77,7 +77,8 @@ import Testing
   /// These were written down before any help was read.
   private static let firstGuesses: [(String, Outcome)] = [
     ("up", .answers(#""nomad deploy""#)), ("up -d --build", .answers(#""nomad deploy""#)),
-    ("down", .answers(#""nomad stop""#)), ("ps", .answers(#""nomad status""#)), ("ls", .answers(#""nomad status""#)),
+    ("down", .answers(#""nomad stop""#)), ("ps", .answers(#""nomad status shop""#)),
+    ("ls", .answers(#""nomad status""#)),
     ("logs", .asks("/v1/logs/shop")), ("logs web", .asks("/v1/logs/shop", "group=web")),
     ("logs -f web", .asks("follow=true", "group=web")), ("logs --tail 100 web", .asks("per_page=100", "group=web")),
     ("logs --since 10m web", .asks("since=", "group=web")), ("exec web sh", .asks("/of-web/exec")),
@@ -111,9 +112,12 @@ import Testing
     ("rm blog", .answers(#""nomad remove blog""#)), ("remove web", .answers("nomad deploy")),
     ("remove -yes", .answers("nomad remove -yes shop")), ("history", .asks("/v1/timeline", "job=shop")),
     ("events --since 1h", .answers(#""nomad history --since 1h""#)), ("stats", .answers(#""nomad job usage shop""#)),
-    ("status web", .asks("/v1/job/shop/summary")), ("ps -a", .answers(#""nomad status""#)),
+    ("status web", .asks("/v1/job/shop/summary")), ("ps -a", .answers(#""nomad status shop""#)),
     ("compose -f prod.yml -p x up web", .answers(#""nomad deploy -name x prod.yml""#)),
     ("pull", .answers(#""nomad deploy -pull""#)), ("port-forward db 5432", .asks("allocID=of-db")),
+    ("start db", .answers("nomad scale db=1")), ("-p blog ps", .answers(#""nomad status blog""#)),
+    ("config", .answers("nomad deploy -dry-run")), ("deploy web", .answers("run: nomad deploy")),
+    ("history shop wbe", .answers("has no service")),
     ("init --client", .answers("nomadd init --client")), ("setup", .answers("nomadd init --client")),
   ]
 
@@ -143,6 +147,30 @@ import Testing
   func `the folder decides which application is meant`(name: String, line: String, outcome: Outcome) {
     agent.directory = folder.root + "/" + name
     check(line, outcome)
+  }
+
+  @Test func `a repeated rollback does not bring back the release that it has left`() {
+    let versions: [JSONValue] = [(2, "good"), (1, "bad"), (0, "good")].map { number, name in
+      [
+        "Version": .integer(number), "JobModifyIndex": .integer(10 + number), "Name": .string(name), "Stable": true,
+        "Origin": number == 2 ? "revert" : "",
+      ]
+    }
+    agent.answers["/v1/job/shop/versions"] = ["Versions": .array(versions)]
+    agent.answers["/v1/job/shop/deployments"] = [["JobSpecModifyIndex": 12, "Status": "running"]]
+    #expect(agent.run("rollback -detach") == 0 && agent.writes.isEmpty && agent.output.contains("under way"))
+    agent.answers["/v1/job/shop/deployments"] = [["JobSpecModifyIndex": 12, "Status": "successful"]]
+    check("rollback", .answers("rolled back already"))
+    check("rollback -yes", .asks("/v1/job/shop/revert", #""JobVersion":1"#))
+  }
+
+  @Test func `the history of a service leaves out the other services`() {
+    let entries: [JSONValue] = ["shop", "shop.web", "shop.webhook", "shop.db"].map { ["Subject": .string($0)] }
+    agent.respond = {
+      $0.target.hasPrefix("/v1/timeline")
+        ? HTTPResponse(status: 200, text: JSONValue.object(["Entries": .array(entries)]).text()) : nil
+    }
+    #expect(agent.run("history web") == 0 && agent.output.matches(of: /shop\S*/).map(\.0) == ["shop.web", "shop"])
   }
 
   @Test func `a word that is an application and a service is not guessed`() {

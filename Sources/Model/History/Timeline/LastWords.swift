@@ -69,8 +69,8 @@ public struct LastWords: Record, Hashable, Sendable {
     return above + [texts.count - 1] + after.prefix(1) + after.reversed() + headless
   }
 
-  /// Which lines belong to a stack trace: those that are indented, numbered or only a place in a file, the call above
-  /// an indented place, and a heading above any of these.
+  /// Which lines belong to a stack trace: those that are indented, numbered, listed or only a place in a file, the call
+  /// above an indented place, and a heading above any of these.
   private static func frames(in texts: [String]) -> [Bool] {
     func isPlace(_ line: String) -> Bool {
       let parts = line.drop { $0 == " " }.prefix { $0 != " " }.split(separator: ":")
@@ -78,7 +78,8 @@ public struct LastWords: Record, Hashable, Sendable {
         && parts[1].allSatisfy(\.isNumber) && !line.contains(": ")
     }
     var isFrame = texts.map {
-      $0.hasPrefix(" ") || ($0.hasPrefix("#") && $0.dropFirst().first?.isNumber == true) || isPlace($0)
+      $0.hasPrefix(" ") || $0.hasPrefix("- ") || ($0.hasPrefix("#") && $0.dropFirst().first?.isNumber == true)
+        || isPlace($0)
     }
     for position in texts.indices.dropLast().reversed() where isFrame[position + 1] && !isFrame[position] {
       let (line, next) = (texts[position], texts[position + 1])

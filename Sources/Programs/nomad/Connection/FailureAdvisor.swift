@@ -158,8 +158,8 @@ final class FailureAdvisor {
       return "The address has no port, so it means \(address.port); set \(setting) to \(usual)."
     }
     if address.text == Address.default {
-      return "No agent listens on \(address.authority). Start one ('nomadd --dev' to try it out), or set \(setting) to "
-        + "the address of one, such as http://10.0.0.1:4646."
+      return "No agent listens on \(address.authority). Start one ('nomadd init --client', or 'nomadd --dev' to try it "
+        + "out), or set \(setting) to the address of one, such as http://10.0.0.1:4646."
     }
     return "No agent answers at \(address.authority); check that it runs, that no firewall is in the way, and "
       + "\(setting). From outside its network, use ssh://USER@HOST."

@@ -17,15 +17,15 @@ struct ApplicationVolumes {
   private(set) var changes: [DeployPlan.Change] = []
 
   /// Finds out what `provide` has to do. That changes nothing.
-  init(for application: Application, _ running: RunningApplication, _ client: APIClient, _ call: Invocation) throws {
+  init(for application: Application, _ running: RunningApplication, _ client: APIClient) throws {
     self.client = client
     namespace = running.namespace
     existing = try VolumeKind.host.list(client)
     for (name, bytes) in application.volumeFiles {
-      if let volume = try Self.read(bytes, file: name, call) { specifications[volume.json.text("Name")] = volume }
+      if let volume = try Self.read(bytes, file: name) { specifications[volume.json.text("Name")] = volume }
     }
     for (name, bytes) in application.volumeAmendments {
-      if let volume = try Self.read(bytes, file: name, call) { amend(with: volume, file: name, application.job) }
+      if let volume = try Self.read(bytes, file: name) { amend(with: volume, file: name, application.job) }
     }
     try plan(for: application.job, replacing: running.current, hasRun: running.hasRun)
   }
@@ -33,9 +33,9 @@ struct ApplicationVolumes {
   private func exists(_ name: String) -> Bool { existing.contains { $0.name == name } }
 
   /// Takes a file of `volume create`. Those of CSI volumes are left to that command.
-  private static func read(_ bytes: [UInt8], file: String, _ call: Invocation) throws -> RequestBody<VolumeField>? {
+  private static func read(_ bytes: [UInt8], file: String) throws -> RequestBody<VolumeField>? {
     do throws(SpecificationFile.Failure) {
-      let content = try SpecificationFile.content(bytes, name: file, call, guessesJSON: true)
+      let content = try SpecificationFile.content(bytes, name: file, isJSON: SpecificationFile.looksLikeJSON(bytes))
       return content.text("type") == "host" ? try VolumeCommands.hostVolume(content) : nil
     } catch {
       throw ClientError(text: "\(file): \(error.text)")

@@ -32,7 +32,7 @@ struct DeployCommand {
         Builds and pushes the images, stores the secrets, makes the missing volumes, and releases what has changed. \
         It asks before it drops a host name, a file or data, or replaces somebody else's secret or application. \
         With -, the folder is a tar archive on standard input. Not in HashiCorp's Nomad CLI.
-        """, essentials: [.host, .name, .pull, .dryRun],
+        """, essentials: [.host, .name, .pull, .dryRun, .json],
       options: [
         Option(.host, .strings, "[<service>[:<port>]=]<name>", "Serve this host name. Repeatable, and remembered."),
         Option(.name, .string, "<name>", "The application's name. Another name makes a separate copy."),
@@ -65,7 +65,7 @@ struct DeployCommand {
     var application = read
     printNotes(of: &application, call)
     if application.isCompose { try requireOwnHostNames(application.job, running, client) }
-    let volumes = try ApplicationVolumes(for: application, running, client, call)
+    let volumes = try ApplicationVolumes(for: application, running, client)
     var images = try ApplicationImages(for: application, replacing: running.current, client, call)
     application.inputs.digests = images.digests
 

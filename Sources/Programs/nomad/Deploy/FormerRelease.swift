@@ -14,6 +14,12 @@ enum FormerRelease {
     }
   }
 
+  /// The rollback that somebody has ordered and to which the job owes what it runs now; nil after any other release.
+  static func rollback(among versions: [JobView]) -> JobView? {
+    guard let current = versions.first.map(content) else { return nil }
+    return versions.prefix { content(of: $0) == current }.first { $0.json.text("Origin") == JobOrigin.revert.rawValue }
+  }
+
   private static func content(of job: JobView) -> [JSONValue] {
     let metas = ([job.json] + job.taskGroups.map(\.json)).map { block in
       JSONValue.object(block["Meta"]?.without("nomadd_restart", JobDefinition.restoreKey).object ?? JSONObject()).sorted

@@ -56,7 +56,8 @@ struct Completion {
   {
     guard arguments.count <= 1, let (call, client) = connect(command, words) else { return [] }
     let application = arguments.first ?? (try? FolderApplication.name(call))
-    let services = application.flatMap { try? Subject.services(of: $0, client) } ?? []
+    let takesService = !["rollback", "remove", "stop", "ui"].contains(command.name)
+    let services = (takesService ? application : nil).flatMap { try? Subject.services(of: $0, client) } ?? []
     let takesID = ["logs", "exec", "status", "ui"].contains(command.name) && Identifier(prefix).mayBeID
     let contexts = arguments.isEmpty ? ["jobs"] + (takesID ? ["allocs"] : []) : []
     return services.filter { $0.hasPrefix(prefix) }.map(\.shellQuoted)

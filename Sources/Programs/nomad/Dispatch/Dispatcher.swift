@@ -46,10 +46,18 @@ struct Dispatcher {
   /// Advice for somebody who may have meant another program's command of the same name.
   private func adviceOnNamesake(_ arguments: [String], code: Int32) -> String? {
     if arguments.first == "init" { return "This is 'nomad job init'. To set up a server, run: nomadd init --client" }
-    if code != 0, arguments.first == "start" { return "To start the application of this folder, run: nomad deploy" }
+    guard code != 0 else { return nil }
     let names = arguments.dropFirst().filter { !$0.hasPrefix("-") }
+    switch (arguments.first, names.first) {
+    case ("start", nil): return "To start the application of this folder, run: nomad deploy"
+    case ("start", let name?): return "To start a service, run: nomad scale \((name + "=1").shellQuoted)"
+    case ("config", nil): return "To check a Compose file, run: nomad deploy -dry-run"
+    case ("deploy", let name?) where arguments[1] == name && !system.exists(name) && !name.contains(/[.\/]/):
+      return "The arguments are files. To release the whole application of this folder, run: nomad deploy"
+    default: break
+    }
     let isForCompose = arguments.contains("--rm") || names.count > 1 && !arguments[1].hasPrefix("-")
-    guard code != 0, arguments.first == "run", isForCompose, names.first?.contains(".") == false else { return nil }
+    guard arguments.first == "run", isForCompose, names.first?.contains(".") == false else { return nil }
     return foreignMeaning(of: arguments).map { "To run a command in a fresh copy of a service: " + $0 }
   }
 
@@ -91,6 +99,10 @@ struct Dispatcher {
     }
     let path = arguments.prefix { !$0.hasPrefix("-") }
     let wantsHelp = arguments.prefix { $0 != "--" }.contains(where: Command.isHelp)
+    if ["-p", "--project-name", "-f", "--file"].contains(first), let line = foreignMeaning(of: arguments) {
+      console.error("Options follow the command; did you mean \"\(line)\"?")
+      return 127
+    }
     if path.isEmpty { return rejectLeadingFlags(arguments, wantsHelp: wantsHelp) }
     if let missing = Self.unavailableCommands.first(where: {
       path.starts(with: $0.key.split(separator: " ").map(String.init))

@@ -80,6 +80,7 @@ enum JobChangeCommands {
         try Int64($0) ?? taggedVersion($0, of: call.arguments[0], client)
       }
       guard let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
+      if number == nil, let code = try answerRepetition(of: match, call) { return code }
       let version = try number ?? formerRelease(of: match, call)
       ImpactWarnings(match.client, call).warn { check throws(ClientError) in
         try check.warningsForReverting(match.path, to: version)
@@ -101,6 +102,24 @@ enum JobChangeCommands {
       }
       return ReleaseMonitor.followToIngress(job: match.id, evaluation: answer.evalID, match.client, call)
     }
+  }
+
+  /// The former release of a rollback is the one that it has left, so a repeated command would bring that back.
+  /// Returns the exit code, or nil to go on.
+  private static func answerRepetition(of match: JobLookup.Match, _ call: Invocation) throws -> Int32? {
+    let versions = try match.client.get(match.path + "/versions", as: JobVersionsView.self).versions
+    guard let rollback = FormerRelease.rollback(among: versions), let former = FormerRelease.find(among: versions)
+    else { return nil }
+    let deployments = try match.client.list(match.path + "/deployments", of: DeploymentView.self)
+    if deployments.contains(where: { $0.jobSpecModifyIndex == rollback.jobModifyIndex && !$0.hasEnded }) {
+      call.console.print("==> The rollback of \(match.id) is under way, as version \(rollback.version)")
+      if call.flags.bool(.detach) { return 0 }
+      return ReleaseMonitor.followToIngress(job: match.id, evaluation: "", match.client, call)
+    }
+    let warning =
+      "\(match.id) has been rolled back already. This returns to version \(former.version), which that rollback has "
+      + "left. To go further back, name a version from 'nomad job history'."
+    return ImpactWarnings(match.client, call).confirm { _ in [warning] } ? nil : 1
   }
 
   private static func formerRelease(of match: JobLookup.Match, _ call: Invocation) throws -> Int64 {

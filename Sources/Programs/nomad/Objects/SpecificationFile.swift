@@ -25,8 +25,13 @@ enum SpecificationFile {
   static func content(_ bytes: [UInt8], name: String, _ call: Invocation, guessesJSON: Bool) throws(Failure)
     -> JSONValue
   {
-    // Bytes up to 0x20 are skipped as white space.
-    let isJSON = call.flags.bool(.json) || (guessesJSON && bytes.first { $0 > 0x20 } == UInt8(ascii: "{"))
+    try content(bytes, name: name, isJSON: call.flags.bool(.json) || (guessesJSON && looksLikeJSON(bytes)))
+  }
+
+  /// Bytes up to 0x20 are skipped as white space.
+  static func looksLikeJSON(_ bytes: [UInt8]) -> Bool { bytes.first { $0 > 0x20 } == UInt8(ascii: "{") }
+
+  static func content(_ bytes: [UInt8], name: String, isJSON: Bool) throws(Failure) -> JSONValue {
     guard isJSON else { return try read(bytes, name: name) }
     guard let value = try? JSONValue(parsing: bytes) else { throw Failure(text: "\(name) is not JSON") }
     return value

@@ -92,6 +92,9 @@ enum ForeignCommand {
     }.flatMap { $0 }
     // A release is always of the whole application.
     guard command.takesApplication else { return line + parts.files }
-    return line + parts.arguments + (shells.contains(word) ? ["sh"] : [])
+    let project = leading.firstIndex(where: ["-p", "--project-name"].contains).map { leading[$0 + 1] }
+    // Without a name, our `status` is about the whole cluster.
+    let application = project ?? (word == "ps" && parts.arguments.isEmpty ? folder() : nil)
+    return line + (application.map { [$0] } ?? []) + parts.arguments + (shells.contains(word) ? ["sh"] : [])
   }
 }

@@ -166,7 +166,7 @@ enum Verbs {
   private static var history: ApplicationVerb {
     let job = TimelineCommand.makeForJob()
     return ApplicationVerb(
-      name: "history", synopsis: "Show releases, crashes and moves, and who ordered them", usage: "[<application>]",
+      name: "history", synopsis: "Show releases, crashes and moves, and who ordered them",
       examples: [
         "history": "The last day of the application in this folder", "history -since 30d shop": "A month of shop",
       ],
@@ -174,7 +174,18 @@ enum Verbs {
       options: job.ownOptions, leniency: .all
     ) { subject, call in
       guard !subject.application.isEmpty else { return call.handOn(to: TimelineCommand.makeForCluster(), []) }
-      return call.handOn(to: job, [subject.application] + subject.words.dropFirst(subject.service == nil ? 0 : 1))
+      if let word = subject.words.first, let services = subject.services, subject.service == nil {
+        return call.fail(
+          "\(subject.application) has no service \(word.quoted), only \(services.joined(separator: ", ")).")
+      }
+      let code = call.handOn(to: job, [subject.application] + subject.words)
+      // A name that is unknown may be that of a removed application, so it is no error.
+      if code == 0, subject.source == .unknown, let client = call.client(),
+        let advice = try? subject.advice(call, client)
+      {
+        call.console.printHint(advice)
+      }
+      return code
     }
   }
 

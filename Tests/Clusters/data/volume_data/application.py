@@ -168,6 +168,7 @@ class Site:
 def the_volumes_share_a_host_and_one_has_a_capacity(site):
     site.write_release()
     (site.server.root / "shop/up.volume.hcl").write_text('type = "host"\nname = "uploads"\ncapacity_max = "300MiB"\n')
+    expect_in(site.nomad("deploy -json -dry-run"), '"Text": "new, on one"')
     expect_in(site.nomad("deploy"), "new, on one", "holds 300 MiB")
     expect(site.homes()[0].name, "one")
     expect(site.history(UPLOADS)["Volume"]["CapacityBytes"], 300 << 20)

@@ -120,7 +120,8 @@ struct RestartPlan: Record, Sendable {
       return "\(subject) has a max_parallel that covers all its instances, so it is down until the new ones are ready."
     }
     let services = group.services + group.tasks.flatMap(\.services)
-    if services.isEmpty { return nil }
+    // Under `ReleaseRules`, an instance gets requests only while its port accepts them.
+    if services.isEmpty || group.releaseRules != nil { return nil }
     if services.flatMap(\.checks).allSatisfy({ $0.onUpdate == "ignore" }) || group.update?.healthCheck == "task_states"
     {
       return "\(subject) waits for no check, so the restart continues whether or not a new instance answers."
