@@ -87,8 +87,18 @@ public struct VolumeBackupObservations: Sendable {
     diagnostics.append(diagnostic)
   }
 
-  /// Reports a copy that `node` has set aside with changes that the volume lacks, until that copy is deleted.
+  /// Reports a copy that `node` has set aside with changes that the volume lacks, until that copy is deleted. Before the
+  /// node has returned, it warns of such changes.
   public mutating func add(_ copy: AbandonedCopy, of history: VolumeHistory, on node: Node) {
+    if copy.path.isEmpty, node.status == Node.down, history.volume.node != node.id {
+      var diagnostic = Self.diagnostic(
+        .volumeDiverged, .warning, history, "Its former host \(node.name) must stay off.")
+      diagnostic.cause =
+        "If that starts without reaching the servers, it serves the old copy, and those writes are lost."
+      diagnostic.remedy = "Start it only when its link to the servers works, or when no visitors can reach it."
+      diagnostic.nodeID = "\(node.id)"
+      return diagnostics.append(diagnostic)
+    }
     let copies = FormerCopy.all(in: node.attribute(FormerCopy.attribute)).filter { $0.volumeID == history.id }.map(
       \.name)
     // Without a path, the leader has died before it could store what the node has found.
@@ -99,7 +109,7 @@ public struct VolumeBackupObservations: Sendable {
       .volumeDiverged, .error, history, "Its copy on \(node.name) \(verb) written to after it had been replaced.")
     diagnostic.cause =
       "What tasks have stored there since \(GoTime(unixSeconds: copy.since.unixSeconds).text ?? "") is only in "
-      + "\(copy.path.isEmpty ? name : copy.path)."
+      + "\(copy.path.isEmpty ? name : copy.path). The application's current data may refer to it."
     let place = history.volume.config.bytes > 0 ? "the file 'image' there, with 'mount -o loop,ro'" : "that folder"
     diagnostic.remedy =
       "Take what you need from \(place). Then delete it with '\(diagnostic.command("volume copies -delete", name))'."

@@ -80,6 +80,8 @@ import Workload
       return observed.diagnostics.map(\.summary)
     }
     #expect(summaries(listing: []).isEmpty && summaries(listing: [1]).first?.contains("may have been") == true)
+    node.status = Node.down
+    #expect(summaries(listing: []).first?.contains("must stay off") == true)
     copy.path = "/v/\(history.id).former-2"
     #expect(summaries(listing: [1]).isEmpty && summaries(listing: [1, 2]).first?.contains("was written") == true)
   }

@@ -74,7 +74,8 @@ struct VolumeChanges {
         throw ClientError(text: "its outcome is unknown (\(error.text)); repeat the command")
       }
       guard let activity = activities.first(where: { $0.id == id }) else {
-        throw ClientError(text: "the leader has changed meanwhile; repeat the command")
+        throw ClientError(
+          text: "the leader has changed meanwhile, so it may have taken effect or not; repeat the command")
       }
       guard activity.failure.isEmpty else { throw ClientError(text: activity.failure.withoutControls()) }
       if activity.hasEnded {
@@ -150,6 +151,8 @@ struct VolumeChanges {
     var running: Set<JobKey>
     /// Those that are also to pass their checks.
     var passing: Set<JobKey>
+    /// For a job whose other users must not stand for one that is down: the groups that are all to run.
+    var groups: [JobKey: Set<String>] = [:]
   }
 
   func users(of volumes: [VolumeHistoryView]) throws(ClientError) -> Users {
@@ -163,7 +166,7 @@ struct VolumeChanges {
     let names = before.map(\.id).sorted().joined(separator: ", ")
     call.console.print("==> Waiting for \(names) to start".withoutControls())
     for (jobs, passingChecks) in [(before, false), (passing, true)] {
-      while let job = jobs.subtracting(try runningJobs(on: volumes, passingChecks: passingChecks)).min() {
+      while let job = jobs.subtracting(try runningJobs(on: volumes, users.groups, passingChecks: passingChecks)).min() {
         guard call.system.now() < end else {
           let state = passingChecks ? "is not healthy" : "has not started"
           throw ClientError(text: "the data is in place, but \(job.id.goQuoted) \(state); 'nomad status' says why")
@@ -178,17 +181,24 @@ struct VolumeChanges {
   }
 
   /// With `passingChecks`, only the jobs in which each user of the volumes passes its checks and has its ports open.
-  private func runningJobs(on volumes: [VolumeHistoryView], passingChecks: Bool = false) throws(ClientError)
+  private func runningJobs(
+    on volumes: [VolumeHistoryView], _ groups: [JobKey: Set<String>] = [:], passingChecks: Bool = false
+  ) throws(ClientError)
     -> Set<JobKey>
   {
     var running: Set<JobKey> = []
     var failing: Set<JobKey> = []
-    for volume in volumes.filter({ $0.kind == "dynamic" }).map(\.volume) {
+    var lacking = groups
+    // A deleted volume is among them only once it has been restored.
+    for volume in volumes.filter({ $0.kind == "dynamic" || ($0.kind == "deleted" && !groups.isEmpty) }).map(\.volume) {
       let client = client(in: volume.namespace)
       for user in try client.get(VolumeKind.host.path(volume.id), as: VolumeView.self).allocations
       where user.isLiveAllocation {
         let job = JobKey(namespace: volume.namespace, id: user.jobID)
-        if user.clientStatus == "running" { running.insert(job) }
+        if user.clientStatus == "running" {
+          running.insert(job)
+          lacking[job]?.remove(user.taskGroup)
+        }
         guard passingChecks else { continue }
         // A host that does not answer has nothing that passes.
         let checks = try? client.withShortTimeouts.get("/v1/client/allocation/\(user.id)/checks")
@@ -200,7 +210,7 @@ struct VolumeChanges {
         }
       }
     }
-    return running.subtracting(failing)
+    return running.subtracting(failing).filter { lacking[$0]?.isEmpty != false }
   }
 }
 

@@ -40,7 +40,15 @@ enum VolumeCopiesCommand {
       }
       call.console.print(table([["Volume", "Node", "Copy"]] + found.map { [name($1), $0.name, $1.name] }))
       guard call.flags.bool(.delete) else { return 0 }
-      guard ImpactWarnings(client, call).confirm({ _ in ["The data of these copies is deleted."] }) else { return 1 }
+      // A token may be allowed to delete copies, and not to read the volumes' records.
+      let histories = (try? VolumeChanges(client: client, call: call).list(in: "*").volumes) ?? []
+      let changed = histories.flatMap { $0.json.rows("AbandonedCopies") }
+      let warnings = found.filter { node, copy in
+        changed.contains { $0.text("NodeID") == node.id && $0.text("Path").hasSuffix("/" + copy.name) }
+      }.map { "\($1.name) on \($0.name) has writes that were made after a restore, and that are nowhere else." }
+      guard ImpactWarnings(client, call).confirm({ _ in warnings + ["The data of these copies is deleted."] }) else {
+        return 1
+      }
       return found.map { one in call.attempt("Error deleting on \(one.node.name)") { try delete(one, client, call) } }
         .max() ?? 0
     }

@@ -49,7 +49,13 @@ struct VolumeRestore {
       guard ImpactWarnings(client, call).confirm({ _ in warnings }) else { return 1 }
     }
     var users = try changes.users(of: plan.volumes)
+    if call.flags.bool(.steps) || call.flags.bool(.rollback) {
+      call.console.print("==> If you interrupt this, only the data is restored, and 'nomad status' says what is left.")
+    }
     try changes.perform(change, on: first)
+    if isSilent, let host {
+      call.console.print("==> Leave \(host.name) off until its link to the servers works.".withoutControls())
+    }
 
     var code: Int32 = 0
     for id in plan.jobs {
@@ -60,9 +66,13 @@ struct VolumeRestore {
         users.running.remove(key)
         users.passing.remove(key)
         code = max(code, try catchUp(job, steps: steps, release: plan.release(among: versions)))
-      } else if isSilent, job.type == "service", job.taskGroups.contains(where: usesVolumes) {
+      } else if job.type == "service",
+        case let groups = job.taskGroups.filter({ usesVolumes($0) && !job.order.ends($0.name) }), !groups.isEmpty
+      {
+        // What was down before is to run afterwards too, since that is what a restore is for.
         users.running.insert(key)
         users.passing.insert(key)
+        users.groups[key] = Set(groups.map(\.name))
       }
     }
     try changes.awaitReturn(of: users, to: plan.volumes)
@@ -99,7 +109,11 @@ struct VolumeRestore {
     }
     let reply: WriteReplyView
     if forward {
-      reply = try RollingRestart(job: job.id, groups: steps, client: client).begin()
+      do throws(ClientError) { reply = try RollingRestart(job: job.id, groups: steps, client: client).begin() } catch {
+        call.console.error("Error running \(names): \(error.text)".withoutControls())
+        call.console.printHint("'nomad deploy' runs that again, even if no file has changed.")
+        return 2
+      }
     } else if back, let release {
       let body: RequestBody<RevertField> = [.jobID: .string(job.id), .jobVersion: .integer(release.version)]
       reply = try client.json(client.put("/v1/job/\(job.id.percentEncoded())/revert", [], body)).as(WriteReplyView.self)

@@ -113,7 +113,7 @@ class Site:
         self.client = Client(self.clients)
         # The writes whose loss a command has announced.
         self.given_up = set()
-        # The files in a copy that `nomad status` has reported.
+        # The files that a command has said to be only in a former copy.
         self.set_aside = set()
 
     def nomad(self, line, status=0):
@@ -209,6 +209,28 @@ def a_restore_from_before_a_migration_leads_to_its_steps(site):
 
 
 @STEPS.add
+def a_restore_starts_a_database_whose_release_has_failed(site):
+    backup = site.back_up()
+    site.nomad("job exec shop db sh -c 'rm /var/lib/postgresql/data/global/pg_control; kill -QUIT 1' || true")
+    site.write_release()
+    site.nomad("deploy", 1)
+    expect_in(site.restore(backup), "==> Running")
+    site.has_everything()
+    site.nomad("deploy")
+
+
+@STEPS.add
+def uploads_alone_undo_no_migration(site):
+    site.back_up()
+    snapshot = site.history(UPLOADS)["Snapshots"][0]["ID"][:8]
+    site.write_release()
+    site.nomad("deploy")
+    expect_in(site.nomad(f"volume restore -yes -only -snapshot {snapshot} {UPLOADS}"), f"{DATA} stays as it is")
+    # The command has said that rows may lack their files now.
+    site.set_aside |= set(map(int, site.nomad("job exec shop web sql -c 'select id from orders'").split()))
+
+
+@STEPS.add
 def a_host_that_answers_is_not_replaced_unless_forced(site):
     backup, (home, other) = site.back_up(), site.homes()
     site.write_release()
@@ -220,6 +242,7 @@ def a_host_that_answers_is_not_replaced_unless_forced(site):
     expect_in(site.restore(backup, f"-node {other.name}", 1), f"Switch {home.name} off", f"{home.name} still answers")
     site.restore(backup, f"-node {other.name} -force -steps")
     site.client.is_served()
+    site.says(f"Its former host {home.name} must stay off")
     home.run(cut % "D")
     site.says(f"Its copy on {home.name} was written to after it had been replaced")
     site.given_up |= set(site.client.acknowledged) - backup[1]
@@ -227,9 +250,9 @@ def a_host_that_answers_is_not_replaced_unless_forced(site):
     site.says(f"{UPLOADS}: Its copy")
     copy = site.history(UPLOADS)["AbandonedCopies"][0]["Path"]
     listing = home.run(f"unshare --mount sh -ec 'mount -o loop {copy}/image /mnt; ls /mnt/data'")
-    site.set_aside = set(map(int, listing.split()))
+    site.set_aside |= set(map(int, listing.split()))
     site.has_everything()
-    site.nomad("volume copies -delete -yes")
+    expect_in(site.nomad("volume copies -delete -yes"), "that are nowhere else")
     eventually(lambda: expect("was written to" in site.nomad("status"), False), 60, 1)
 
 

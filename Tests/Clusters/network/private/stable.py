@@ -262,6 +262,8 @@ def await_in(outputs, word, seconds=45):
 @STEPS.add
 def a_connection_lasts_while_its_instance_drains_and_no_longer(shop):
     shop.release(db=group("db", lines='shutdown_delay = "8s"', on="second"))
+    # An earlier step has left five instances, and the release does not wait for the surplus to end.
+    eventually(lambda: expect(len(shop.second.run("docker ps -qf name=^db-").split()), 1))
     outputs = pools(shop)
     shop.release("-detach", db=group("db", version=1, on="second"))
     eventually(lambda: expect(shop.lookup("db.service.nomad"), []))

@@ -75,9 +75,12 @@ struct Turns {
   private func release(of job: Job) -> String? {
     if let step = step(of: job.key) { return step }
     let evaluations = state.evaluations(of: job.key)
+    // A blocked evaluation outlasts the shortage until a node changes, so the last pass of the scheduler decides.
+    let last = evaluations.filter { $0.status == .complete }.max { $0.modifyIndex < $1.modifyIndex }
+    let lacksRoom = last?.failedGroups.isEmpty == false
     let isUnderWay =
       if let deployment = state.latestDeployment(of: job.key), deployment.isFor(job) {
-        deployment.status == .running && !deployment.awaitsTurn && !evaluations.contains { $0.status == .blocked }
+        deployment.status == .running && !deployment.awaitsTurn && !lacksRoom
           && !deployment.groups.values.contains { $0.desiredCanaries > 0 && !$0.isPromoted && !$0.autoPromote }
       } else {
         evaluations.contains { $0.status == .pending && $0.triggeredBy == Trigger.jobRegister }

@@ -20,7 +20,7 @@ struct VolumeOperation {
     /// The call that the target has yet to get.
     case probe(VolumeOrder, SilentNode)
     case plans(batch: UInt64?)
-    case users(until: Instant)
+    case users(until: Instant, repeatAt: Instant)
     case turn(until: Instant, askAt: Instant)
     /// The entry has no index while a transfer of leadership postpones it.
     case entry(LogIndex?)
@@ -53,6 +53,7 @@ struct VolumeOperation {
 
   /// How long it waits for tasks to stop, and for its turn. A node keeps an unfinished copy a little longer.
   private static let stopTimeout = Interval.minutes(15)
+  private static let stopRepetition = Interval.seconds(3)
 
   /// `isManual`: a user has asked for the change.
   init(_ activity: VolumeActivity, _ plan: VolumePlan, by origin: StateOrigin, isManual: Bool, at now: WallTime) {
@@ -88,7 +89,10 @@ struct VolumeOperation {
         if case .nothing = wait { wait = try begin(plan.steps[position], &planning, &core, &effects) }
         guard try isOver(planning, &core, &effects) else { return }
         try finish(plan.steps[position], &core, &effects)
-        if plan.steps[position] == .commit { release(&planning, &core, &effects) }
+        if plan.steps[position] == .commit {
+          release(&planning, &core, &effects)
+          if activity.change.action == .restore { retryFailedInstances(&core, &effects) }
+        }
         part = plan.steps[position].isPerVolume ? (part + 1) % plan.parts.count : 0
         if part == 0 { position += 1 }
         wait = .nothing
@@ -157,8 +161,10 @@ struct VolumeOperation {
       // Withholding the first volume can begin a batch that still sees the others.
       return .plans(batch: plan.parts.count > 1 ? planning.openBatch : batch)
     case .stop:
-      try stopUsers(&core, &effects)
-      return .users(until: core.now.instant + Self.stopTimeout)
+      activity.text = "Stopping its tasks"
+      try plan.requireStoppableUsers(core.replica.state)
+      stopUsers(&core, &effects)
+      return .users(until: core.now.instant + Self.stopTimeout, repeatAt: core.now.instant + Self.stopRepetition)
     case .commit:
       for index in plan.parts.indices { plan[index].target.modifyTime = core.now.wall }
       var upsert = VolumeUpsert(plan.target)
@@ -266,6 +272,10 @@ struct VolumeOperation {
       order.operation = activity.id
       order.step = turn
       order.snapshot = plan[part].snapshot
+      // A refusal for lack of room names what all the volumes need that have yet to arrive.
+      if verb == .receive || verb == .restore {
+        order.snapshot.bytes = plan.parts[part...].reduce(0) { $0 + min(max(0, $1.snapshot.bytes), 1 << 50) }
+      }
       order.pass = pass
       if verb == .retire { order.abandonedAt = plan[part].history.abandonedCopy(on: order.nodeID)?.since }
       if verb == .backup || verb == .restore { order.repository = plan.repository.forVolumes }
@@ -276,17 +286,35 @@ struct VolumeOperation {
   }
 
   /// As `alloc stop` does it. The replacements cannot be placed until the volume is released.
-  private mutating func stopUsers(_ core: inout ServerCore, _ effects: inout Effects) throws {
-    activity.text = "Stopping its tasks"
-    let state = core.replica.state
-    try plan.requireStoppableUsers(state)
+  private func stopUsers(_ core: inout ServerCore, _ effects: inout Effects) {
     var transition = DesiredTransition()
     transition.migrates = true
-    for user in plan.users(state) {
-      guard let job = state.job(user.jobKey) ?? user.job else { continue }
+    let users = plan.users(core.replica.state).filter { $0.desiredStatus == .run && $0.transition.migrates != true }
+    Self.mark(users, with: transition, &core, &effects)
+  }
+
+  /// The data may be why they have failed, and a failed release would never replace them.
+  private func retryFailedInstances(_ core: inout ServerCore, _ effects: inout Effects) {
+    let state = core.replica.state
+    var transition = DesiredTransition()
+    transition.forcesReschedule = true
+    let services = plan.parts.map(\.target).writers(in: state).filter { $0.type == .service }
+    let failed: [Allocation] = services.flatMap { state.allocations(of: $0.key) }.filter { allocation in
+      guard allocation.clientStatus == .failed, allocation.desiredStatus == .run else { return false }
+      return allocation.nextAllocation == nil && !allocation.isStep
+    }
+    Self.mark(failed, with: transition, &core, &effects)
+  }
+
+  private static func mark(
+    _ allocations: [Allocation], with transition: DesiredTransition, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    for allocation in allocations {
+      guard let job = core.replica.state.job(allocation.jobKey) ?? allocation.job else { continue }
       let evaluation = EvaluationTriggers.evaluation(
         of: job, Trigger.allocationStop, at: core.now.wall, using: &effects.random)
-      core.writeInternal(.allocationTransition, TransitionUpdate([(user.id, transition)], [evaluation]), &effects)
+      let update = TransitionUpdate([(allocation.id, transition)], [evaluation])
+      core.writeInternal(.allocationTransition, update, &effects)
       core.recordChange(to: [.job(job.key)])
     }
   }
@@ -344,8 +372,13 @@ struct VolumeOperation {
       activity.isFailurePublic = error is RequestError
       throw error
     case .tool(let result): return result != nil
-    case .users(let until):
+    case .users(let until, let repeatAt):
       if core.isDue(until) { throw RequestError.refused("its tasks have not stopped; stop their job, and try again") }
+      if core.isDue(repeatAt) {
+        // A plan that was under way may have updated an allocation in place, from a copy without the mark.
+        stopUsers(&core, &effects)
+        wait = .users(until: until, repeatAt: core.now.instant + Self.stopRepetition)
+      }
       // The tasks of a lost node cannot report their end.
       let state = core.replica.state
       return plan.source.flatMap(state.node)?.status != Node.ready || plan.users(state).isEmpty

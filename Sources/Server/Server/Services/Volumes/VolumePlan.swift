@@ -273,7 +273,9 @@ struct VolumePlan {
         if mayRun { self[index].history.abandonedCopies = copies.suffix(7) + [copy] }
       }
       guard isRestore, case let time = self[index].snapshot.time else { continue }
-      let steps = [self[index].target].writers(in: state).flatMap { state.allocations(of: $0.key) }.filter(\.isStep)
+      let steps = [self[index].target].writers(in: state).flatMap { state.allocations(of: $0.key) }.filter {
+        $0.isStep && $0.mayChange(volume: self[index].target.config.name)
+      }
       // The first time is by the leader's clock. The second catches a step that a backup has given up waiting for.
       let hasRunSince = steps.contains { step in
         step.createTime > time || !step.clientStatus.hasEnded
@@ -394,5 +396,17 @@ extension VolumeHistory {
 
   mutating func forgetAbandonedCopy(on node: String) {
     abandonedCopies.removeAll { $0.nodeID == node && $0.path.isEmpty }
+  }
+}
+
+extension Allocation {
+  /// Whether this step works on the volume: itself, or through a group that it waits for, such as a database. If none
+  /// of them has a volume, the job does not tell, and the step may reach any.
+  fileprivate func mayChange(volume name: String) -> Bool {
+    guard let job else { return true }
+    let order = job.specification.order
+    let involved = job.groups.filter { $0.name == groupName || order.allDependants(of: $0.name).contains(groupName) }
+    let written = involved.flatMap { $0.writtenVolumes }
+    return written.isEmpty || written.contains(String(name.prefix { $0 != "[" }))
   }
 }
