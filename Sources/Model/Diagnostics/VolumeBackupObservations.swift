@@ -87,8 +87,8 @@ public struct VolumeBackupObservations: Sendable {
     diagnostics.append(diagnostic)
   }
 
-  /// Reports a copy that `node` has set aside with changes that the volume lacks, until that copy is deleted. Before the
-  /// node has returned, it warns of such changes.
+  /// Reports a copy that `node` has set aside with changes that the volume lacks, until that copy is deleted. Before
+  /// the node has returned, it warns of such changes.
   public mutating func add(_ copy: AbandonedCopy, of history: VolumeHistory, on node: Node) {
     if copy.path.isEmpty, node.status == Node.down, history.volume.node != node.id {
       var diagnostic = Self.diagnostic(
