@@ -50,7 +50,9 @@ class Move:
         self.offset = len(self.leader.journal.read_text())
 
     def steps(self):
-        return re.findall(r"starting a step.*step=([\w-]+)", self.leader.journal.read_text()[self.offset:])
+        """Without a release there is no turn to wait for, so that step cannot be held, and is left out."""
+        logged = re.findall(r"starting a step.*step=([\w-]+)", self.leader.journal.read_text()[self.offset:])
+        return [step for step in logged if step != "awaitTurn"]
 
     def run_until(self, step, sign=lambda: True):
         self.command = self.command or self.site.begin(self.line)
