@@ -214,7 +214,8 @@ def a_restore_starts_a_database_whose_release_has_failed(site):
     site.nomad("job exec shop db sh -c 'rm /var/lib/postgresql/data/global/pg_control; kill -QUIT 1' || true")
     site.write_release()
     site.nomad("deploy", 1)
-    expect_in(site.restore(backup), "==> Running")
+    # Nobody knows how far a migration has come before it failed.
+    site.restore(backup, status=2)
     site.has_everything()
     site.nomad("deploy")
 

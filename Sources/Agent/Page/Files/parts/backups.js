@@ -93,7 +93,7 @@ function cautions(volume, snapshot, others) {
     ![volume, ...others].some(({ID}) => ID === each.ID) && Jobs[each.ID]?.some(job => jobs.includes(job)));
   return [
     staying.map(each => ` ${each.Name} stays as it is.`),
-    snapshot.Version === undefined ? []
+    typeof snapshot.Version !== 'number' ? []
       : ` It is from version ${snapshot.Version}. Migrations that have run since run again with the next deploy.`,
     nodeRow(volume.NodeID)?.Status === 'ready' ? []
       : ` Switch ${nodeName(volume.NodeID)} off first: its tasks may still run, and what they store is lost.`,
