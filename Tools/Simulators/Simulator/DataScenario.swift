@@ -20,6 +20,9 @@ public final class DataScenario: Scenario {
   private let stepFaults: Double
   /// The chance that a server is cut off as it sends an order to remove data, which then arrives late.
   private let lateRemovals: Double
+  /// Whether the volume's host falls silent before any other fault. It follows from the seed, so that any four
+  /// consecutive seeds have that story.
+  private let beginsWithSilence: Bool
   private var isFaulty = false
   private var healsAt = Instant.start
 
@@ -31,6 +34,7 @@ public final class DataScenario: Scenario {
   package init(seed: UInt64, plantedBug: PlantedBug?) {
     let simulation = Simulation(seed: seed)
     self.simulation = simulation
+    beginsWithSilence = seed.isMultiple(of: 4)
     let servers = simulation.addServers(simulation.draw(from: [1, 3, 3]))
     for server in servers {
       server.plan.server?.adjust = {
@@ -65,6 +69,8 @@ public final class DataScenario: Scenario {
   public func play() {
     watch()
     guard prepare() else { return }
+    aimFaults()
+    if beginsWithSilence { restoreBesideSilentHost() }
     suffer()
     let before = simulation.statistics
     demand("a move and a push succeed") {
@@ -124,9 +130,20 @@ public final class DataScenario: Scenario {
 
   // MARK: Faults
 
+  /// Among other faults, a cut seldom lasts until a restore has ended, and the user is mostly waiting for a move.
+  private func restoreBesideSilentHost() {
+    users.askOnce(.backup, to: clients[0].nodeID)
+    simulation.run(until: simulation.now + .seconds(5))
+    simulation.isolate([clients[0].number], oneWay: false)
+    demand("the silent node is taken for lost") { ledger.isHomeDown ? nil : "it is not down" }
+    users.askOnce(.restore, to: clients[1].nodeID)
+    simulation.run(until: simulation.now + .seconds(30))
+    simulation.heal()
+    demand("the job has one writer after the silent node's return", defect)
+  }
+
   private func suffer() {
     isFaulty = true
-    aimFaults()
     planAccident()
     if simulation.random.chance(0.4) { planSilence() }
     users.begin()

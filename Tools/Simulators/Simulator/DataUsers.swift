@@ -14,7 +14,7 @@ final class DataUsers {
     case done
   }
 
-  var mood = Mood.adventurous
+  var mood = Mood.done
   /// Whether the job has a migration, and gets new versions of it.
   var releases = false
   /// Whether some restores are forced.
@@ -32,7 +32,11 @@ final class DataUsers {
     self.simulation = simulation
   }
 
+  /// Asks for one change before `begin`. Nothing follows it.
+  func askOnce(_ action: VolumeChange.Action, to node: String) { change(action, to: node) }
+
   func begin() {
+    mood = .adventurous
     change(.backup)
     pushNext()
     if releases { releaseNext() }
