@@ -84,6 +84,14 @@ import Workload
     #expect(server.answers == ["busy", ""] && world.client.persisted.volumes.isEmpty)
   }
 
+  @Test(arguments: [(Int64(-30), Int64(70)), (0, 100), (30, 100)])
+  func `a slow clock does not hide the writes to a copy that was given up`(skew: Int64, since: Int64) {
+    func time(_ seconds: Int64) -> WallTime { WallTime(unixNanoseconds: seconds * 1_000_000_000) }
+    var order = VolumeOrder()
+    (order.abandonedAt, order.orderedAt) = (time(100), time(500))
+    #expect(order.inOwnTime(at: time(500 + skew)).abandonedAt == time(since))
+  }
+
   @Test func `no plugin runs for a hostile ID or name, or for a name that is taken`() {
     world.run(.seconds(2))
     let other = "88888888-2222-4333-8444-555555555555"

@@ -99,7 +99,7 @@ struct HostVolumes: Sendable {
     }
     if method == .hostVolumeDelete || order != nil {
       for companion in order?.companions ?? [] { operations[companion.id] = nil }
-      let work = order.map(Work.order) ?? .plugin(.delete)
+      let work = order.map { Work.order($0.inOwnTime(at: core.clock.wall)) } ?? .plugin(.delete)
       operations[volume.id] = Operation(
         request: request, work: work, volume: volume, due: core.now + Self.deletionTimeout)
       return nil
@@ -316,5 +316,16 @@ extension ClientMachine {
           !$0.isReadOnly && $0.sourceName(forIndex: machine.allocation.index ?? 0) == name
         }
     }
+  }
+}
+
+extension VolumeOrder {
+  /// Files have the times of this node's clock. If that is behind the leader's, later writes would seem to be from
+  /// before `abandonedAt`. An order that arrives late looks like a clock that is ahead, so the time never moves forward.
+  func inOwnTime(at now: WallTime) -> VolumeOrder {
+    guard let abandonedAt, let orderedAt, now < orderedAt else { return self }
+    var order = self
+    order.abandonedAt = abandonedAt - (orderedAt - now)
+    return order
   }
 }

@@ -56,6 +56,8 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   public var offer: DirectOffer?
   /// For `retire`: the time after which a change is to be reported.
   public var abandonedAt: WallTime?
+  /// With `abandonedAt`: when the leader has made the order, by its clock.
+  public var orderedAt: WallTime?
   /// For `probe`: the ways to another node, each as `HOST:PORT`.
   public var addresses: [String] = []
 
@@ -87,6 +89,7 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
     field("ChunkNumber", &chunkNumber, .sparse)
     field("Offer", &offer, .sparse)
     field("AbandonedAt", &abandonedAt, .sparse)
+    field("OrderedAt", &orderedAt, .sparse)
     field("Addresses", &addresses, .sparse)
   }
 }

@@ -148,7 +148,7 @@ struct VolumeOperation {
       return work([.send, .receive], "Copying \(plan[part].snapshot.bytes >> 20) MiB while its tasks run")
     case .copy(let pass): return work([.send, .receive], "Copying the rest", pass: pass)
     case .adopt: return work([.adopt], "Switching")
-    case .retire: return work([.retire], "Setting the former copy aside")
+    case .retire: return work([.retire], "Setting the former copy aside", at: core.now.wall)
     case .pull:
       activity.text = "Fetching the images on \(Self.name(of: plan.target.node, core))"
       return .images(plan.imageFetches(core.replica.state, hasACLs: core.configuration.acl.isEnabled), isCalling: false)
@@ -258,7 +258,9 @@ struct VolumeOperation {
     }
   }
 
-  private mutating func work(_ verbs: [VolumeOrder.Verb], _ text: String, pass: VolumeOrder.Pass = .live) -> Wait {
+  private mutating func work(
+    _ verbs: [VolumeOrder.Verb], _ text: String, pass: VolumeOrder.Pass = .live, at now: WallTime? = nil
+  ) -> Wait {
     let isPerVolume = plan.steps[position].isPerVolume
     activity.text = text + (isPerVolume && plan.parts.count > 1 ? " (\(plan[part].target.config.name))" : "")
     let orders = verbs.map { verb in
@@ -277,7 +279,9 @@ struct VolumeOperation {
         order.snapshot.bytes = plan.parts[part...].reduce(0) { $0 + min(max(0, $1.snapshot.bytes), 1 << 50) }
       }
       order.pass = pass
-      if verb == .retire { order.abandonedAt = plan[part].history.abandonedCopy(on: order.nodeID)?.since }
+      if verb == .retire, let copy = plan[part].history.abandonedCopy(on: order.nodeID) {
+        (order.abandonedAt, order.orderedAt) = (copy.since, now)
+      }
       if verb == .backup || verb == .restore { order.repository = plan.repository.forVolumes }
       return order
     }
@@ -447,7 +451,7 @@ struct VolumeOperation {
   private mutating func finish(_ step: VolumePlan.Step, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let reply = exchange.outcome ?? VolumeProgress()
     if step == .adopt || step == .backup, reply.parts.count != plan.parts.count {
-      throw RequestError.refused("the node has not answered for every volume; upgrade its nomadd")
+      throw RequestError.refused("the host has not answered for every volume; upgrade its nomadd")
     }
     for reply in reply.parts where !reply.formerPath.isEmpty {
       let node = Self.name(of: step == .adopt ? plan.target.node : plan.source, core)
@@ -497,7 +501,7 @@ struct VolumeOperation {
       }
     case .commit:
       guard core.replica.state.hostVolume(plan.target.key)?.modifyTime == plan.target.modifyTime else {
-        throw RequestError.refused("the volume's new node or its namespace was removed meanwhile")
+        throw RequestError.refused("the volume's new host or its namespace was removed meanwhile")
       }
       let node = Self.name(of: plan.target.node, core)
       remarks = plan.parts.map { "The volume \($0.target.config.name) is on \(node)." } + remarks
@@ -549,7 +553,7 @@ struct VolumeOperation {
   }
 
   private static func name(of node: NodeID?, _ core: ServerCore) -> String {
-    node.flatMap(core.replica.state.node)?.name ?? "its node"
+    node.flatMap(core.replica.state.node)?.name ?? "its host"
   }
 }
 
