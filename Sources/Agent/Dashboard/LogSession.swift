@@ -222,7 +222,7 @@ final class LogSession: DashboardSession {
   func finished(_ product: DashboardWork.Product, _ outbox: inout DashboardOutbox) {
     guard case .tasks(let result) = product else { return }
     switch result {
-    case .failure(let error): fail(APIFailure("cannot read the job's allocations: \(error)"), &outbox)
+    case .failure(let error): fail(APIFailure("cannot read the job's instances: \(error)"), &outbox)
     case .success(let listing):
       nextQueryAt = outbox.now.instant + queryInterval
       options.minQueryIndex = listing.index

@@ -26,7 +26,7 @@ struct DeploymentDiagnostics {
     guard let failed = observed.deployment, failed.status == .failed, !observed.hasOutlived(failed) else { return nil }
     if isRestart {
       var diagnostic = failureDiagnostic(failed, .error, "The rolling restart has stopped.")
-      let restart = diagnostic.command("job restart -rolling", diagnostic.jobID)
+      let restart = diagnostic.command("restart", diagnostic.jobID)
       diagnostic.remedy = "The instances that it has not reached keep running. Remove the cause, and run: \(restart)"
       return diagnostic
     }
@@ -77,7 +77,7 @@ struct DeploymentDiagnostics {
     diagnostic.remedy = "To go forward, correct the job and release it again."
     let suspects = ahead + details.job.groups.filter { down.contains($0.name) }
     if let volume = suspects.flatMap({ $0.writtenVolumes }).min() {
-      let revert = ahead.isEmpty ? "" : "\(diagnostic.command("job revert", diagnostic.jobID, "\(stable)")), and "
+      let revert = ahead.isEmpty ? "" : "\(diagnostic.command("rollback", diagnostic.jobID, "\(stable)")), and "
       diagnostic.remedy +=
         " To go back, the data must go back too: \(revert)\(diagnostic.command("volume restore", volume))"
     }
@@ -123,7 +123,7 @@ struct DeploymentDiagnostics {
       "Its instance on \(allocation.nodeName) \(condition).", allocation.serviceProblem?.asSentence ?? explanation)
     diagnostic.setAllocation(allocation)
     diagnostic.actions.append(
-      Diagnostic.Action(.allocation, "Events", diagnostic.command("alloc status", diagnostic.allocationID.shortID)))
+      Diagnostic.Action(.allocation, "Events", diagnostic.command("status", diagnostic.allocationID.shortID)))
   }
 
   /// The diagnostic for a deployment that waits for an operator, or for an unhealthy instance. The latter is omitted if
@@ -258,7 +258,7 @@ extension Deployment {
 
 extension Diagnostic {
   func revert(to version: UInt64) -> Action {
-    Action(.revert, "Revert", command("job revert", jobID, "\(version)"), version: version)
+    Action(.revert, "Revert", command("rollback", jobID, "\(version)"), version: version)
   }
 
   func diff(_ version: UInt64) -> Action {

@@ -19,7 +19,7 @@ extension Diagnostic {
     since = allocation?.modifyTime.unixMilliseconds ?? 0
     let detach = command("volume detach", volume.key.name, claim.nodeID)
     if isLost {
-      cause = "That node does not answer, and its task may still write, so no other node gets the volume."
+      cause = "That host does not answer, and its task may still write, so no other host gets the volume."
       remedy = "Bring \(host) back, or make sure that it is off and run '\(detach)'."
     } else {
       cause = "The plugin \(volume.pluginID) has not \(claim.mayBeMounted ? "unmounted" : "detached") it."

@@ -104,7 +104,7 @@ public struct Expiry: Hashable, Sendable {
     case .failingSnapshots: "The server's log says why, under 'failed to take snapshot'. It keeps trying."
     case .runningOriginal:
       "To keep the original's state, run 'nomadd join' here with a server's token of the original. To keep this one's, "
-        + "switch the original off, and run 'nomadd join' on its clients. The file server/moved-from has its address."
+        + "switch the original off, and run 'nomadd join' on its hosts. The file server/moved-from has its address."
     case .failingAuditLog: "The agent's log says why, under 'cannot write the audit log'. It keeps trying."
     case .failingReplication:
       "Check that the authoritative region has a leader and is among 'nomad server members'. If its replication token "

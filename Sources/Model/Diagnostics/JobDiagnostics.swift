@@ -321,7 +321,7 @@ struct JobDiagnostics {
     diagnostic.cause = "On \(allocation.nodeName), \(taskProblem.asClause)."
     diagnostic.remedy = "Correct the service or its check, or look at the Consul agent on that host and at its token."
     let events = Diagnostic.Action(
-      .allocation, "Events", diagnostic.command("alloc status", diagnostic.allocationID.shortID))
+      .allocation, "Events", diagnostic.command("status", diagnostic.allocationID.shortID))
     diagnostic.actions = [events, diagnostic.edit]
     return diagnostic
   }
@@ -333,7 +333,7 @@ struct JobDiagnostics {
     diagnostic.since = allocation.modifyTime.unixMilliseconds
     diagnostic.cause = "Somebody has paused it through its engine, so it does no work and answers no request."
     diagnostic.remedy = "Resume it with 'docker unpause' or 'podman unpause' on that host."
-    let events = diagnostic.command("alloc status", diagnostic.allocationID.shortID)
+    let events = diagnostic.command("status", diagnostic.allocationID.shortID)
     diagnostic.actions = [Diagnostic.Action(.allocation, "Events", events)]
     return diagnostic
   }
@@ -390,7 +390,7 @@ struct JobDiagnostics {
       Diagnostic.Action(.allocation, "Checks", diagnostic.command("alloc checks", id)),
       Diagnostic.Action(
         .logs, "Logs",
-        task.isEmpty ? diagnostic.command("alloc logs -stderr", id) : diagnostic.command("alloc logs -stderr", id, task)
+        task.isEmpty ? diagnostic.command("logs -stderr", id) : diagnostic.command("logs -stderr", id, task)
       ),
     ]
     diagnostic.actions += isDeploying(allocation) ? [diagnostic.deploymentAction(.fail, "Fail")] : [diagnostic.edit]
@@ -432,11 +432,11 @@ struct JobDiagnostics {
       let task = allocation.group?.tasks.first?.name
     {
       diagnostic.setAllocation(allocation)
-      let logs = diagnostic.command("alloc logs -stderr", diagnostic.allocationID.shortID, task)
+      let logs = diagnostic.command("logs -stderr", diagnostic.allocationID.shortID, task)
       diagnostic.actions.append(Diagnostic.Action(.logs, "Logs", logs))
     }
     diagnostic.actions.append(
-      Diagnostic.Action(.stopRun, "Stop the run", diagnostic.command("job stop", run.job.key.id)))
+      Diagnostic.Action(.stopRun, "Stop the run", diagnostic.command("stop", run.job.key.id)))
     return diagnostic
   }
 

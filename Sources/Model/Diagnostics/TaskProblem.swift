@@ -428,7 +428,7 @@ final class TaskProblem {
     diagnostic.task = task
     let id = diagnostic.allocationID.shortID
     guard let lastRunEndedAt else {
-      return diagnostic.actions.append(Diagnostic.Action(.allocation, "Events", diagnostic.command("alloc status", id)))
+      return diagnostic.actions.append(Diagnostic.Action(.allocation, "Events", diagnostic.command("status", id)))
     }
     diagnostic.taskRunKey = "\(allocation.id)/\(task)/\(lastRunEndedAt.unixNanoseconds)"
     if case .exit = problem {
@@ -436,7 +436,7 @@ final class TaskProblem {
       let formerExit = exits.last { $0.time < lastRunEndedAt }?.time.unixMilliseconds ?? 0
       diagnostic.linesSince = max(formerExit, (lastRunEndedAt - Interval.minutes(10)).unixMilliseconds)
     }
-    diagnostic.actions.append(Diagnostic.Action(.logs, "Logs", diagnostic.command("alloc logs -stderr", id, task)))
+    diagnostic.actions.append(Diagnostic.Action(.logs, "Logs", diagnostic.command("logs -stderr", id, task)))
   }
 
   /// Whether nothing is known to be wrong, except that the start takes long.

@@ -49,7 +49,7 @@ struct TrafficObservations {
       ? "A proxy sends that status when an instance does not answer. Check the service's port, and read the logs."
       : "Read its logs. If a release has caused the errors, revert it."
     diagnostic.since = failure.since * 1000
-    diagnostic.actions = [Diagnostic.Action(.logs, "Logs", diagnostic.command("job logs", job.id))]
+    diagnostic.actions = [Diagnostic.Action(.logs, "Logs", diagnostic.command("logs", job.id))]
     return diagnostic
   }
 }

@@ -13,7 +13,7 @@ enum ImagePin {
     do {
       let digest = try digest(of: image, client)
       if digest.hasPrefix("sha256:"), digest.isAlphanumeric(or: ":") { return image + "@" + digest }
-      reason = "no node has found its digest in a registry"
+      reason = "no host has found its digest in a registry"
     } catch {
       reason = FailureLog.text(of: error)
     }

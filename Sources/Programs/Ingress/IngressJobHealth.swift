@@ -44,8 +44,8 @@ struct IngressJobHealth {
     let summary = try client.api.get(path + "/summary", as: JobSummaryView.self)
     if instances.isEmpty || summary.summary.contains(where: { $0.value.queued > 0 }) {
       shortage = IngressProblem(
-        "The job \(job.rawValue) lacks a client with the docker and exec drivers, free ports and enough memory.",
-        remedy: "Run 'nomad job status -namespace ingress \(job.rawValue)' to see what is missing.")
+        "The job \(job.rawValue) lacks a host with the docker and exec drivers, free ports and enough memory.",
+        remedy: "Run 'nomad status -namespace ingress \(job.rawValue)' to see what is missing.")
     }
   }
 
@@ -70,7 +70,7 @@ struct IngressJobHealth {
   private func problem(of allocation: AllocationView, version: Int64) throws -> IngressProblem? {
     let place = "on \(allocation.nodeName)"
     func logs(_ task: String) -> String {
-      "'nomad alloc logs -namespace ingress -stderr \(allocation.id.prefix(8)) \(task)'"
+      "'nomad logs -namespace ingress -stderr \(allocation.id.prefix(8)) \(task)'"
     }
     if let task = Self.downTask(allocation) { return failure(of: task, in: allocation) }
     guard allocation.clientStatus == "running", allocation.jobVersion == version else {
@@ -155,12 +155,12 @@ struct IngressJobHealth {
   }
 
   private static func inspect(_ allocation: AllocationView) -> String {
-    "Run 'nomad alloc status -namespace ingress \(allocation.id.prefix(8))' for details."
+    "Run 'nomad status -namespace ingress \(allocation.id.prefix(8))' for details."
   }
 }
 
 extension IngressProblem {
   static let staleReport = Self(
     "The issuer's report is out of date.",
-    remedy: "Read 'nomad job logs -namespace ingress certificates', and compare its host's clock with this one.")
+    remedy: "Read 'nomad logs -namespace ingress certificates', and compare its host's clock with this one.")
 }

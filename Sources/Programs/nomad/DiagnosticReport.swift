@@ -6,11 +6,7 @@ enum DiagnosticReport {
   /// Prints the diagnostics, the notes and the age of the last backup. Prints nothing if the agent lacks
   /// `/v1/overview`, which only nomadd serves. Returns false if there is no leader.
   static func print(_ client: APIClient, _ call: Invocation) -> Bool {
-    // Any other failure also affects the request for the job list, which reports it.
-    guard let overview = try? client.get("/v1/overview", as: OverviewView.self), let diagnostics = overview.diagnostics
-    else {
-      return true
-    }
+    guard let overview = overview(client), let diagnostics = overview.diagnostics else { return true }
     let now = overview.now
     for diagnostic in diagnostics { call.console.print(text(of: diagnostic, at: now, call.console) + "\n") }
     let omitted = overview.totals.diagnostics - Int64(diagnostics.count)
@@ -34,12 +30,15 @@ enum DiagnosticReport {
   /// Prints the diagnostics of one job, and returns its state, such as `degraded`. Returns nil if the overview lacks
   /// the job or cannot be read, as from Nomad's agents.
   static func print(job: String, in namespace: String, _ client: APIClient, _ call: Invocation) -> String? {
-    guard let overview = try? client.get("/v1/overview", as: OverviewView.self) else { return nil }
-    for diagnostic in overview.diagnostics ?? [] where diagnostic.subject == job && diagnostic.namespace == namespace {
+    guard let overview = overview(client) else { return nil }
+    for diagnostic in overview.diagnostics(ofJob: job, in: namespace) {
       call.console.print(text(of: diagnostic, at: overview.now, call.console))
     }
     return overview.jobs.first { $0.key == job + "@" + namespace }?.state
   }
+
+  /// Nil for Nomad's agents. Any other failure also affects the requests for jobs, which report it.
+  static func overview(_ client: APIClient) -> OverviewView? { try? client.get("/v1/overview", as: OverviewView.self) }
 
   /// Shows how far an upgrade has come. Prints nothing while all agents have the same version.
   private static func printVersions(of overview: OverviewView, _ console: Console) {
@@ -83,5 +82,11 @@ enum DiagnosticReport {
     let subject = console.styled(diagnostic.subject.withoutControls() + namespace, .bold)
     let head = "\(mark) \(subject): \(diagnostic.summary.withoutControls())"
     return ([head] + details.filter { !$0.isEmpty }.map { "  " + $0 }).joined(separator: "\n")
+  }
+}
+
+extension OverviewView {
+  func diagnostics(ofJob job: String, in namespace: String) -> [DiagnosticView] {
+    (diagnostics ?? []).filter { $0.subject == job && $0.namespace == (namespace.isEmpty ? "default" : namespace) }
   }
 }

@@ -11,10 +11,10 @@ enum StatusCommand {
       options: [JobCommands.verbose, JobCommands.json], run: run)
   }
 
-  /// The status command for each search context.
+  /// The status command for each search context but that of jobs.
   private static let commands: [String: [String]] = [
-    "jobs": ["job", "status"], "allocs": ["alloc", "status"], "evals": ["eval", "status"],
-    "deployment": ["deployment", "status"], "nodes": ["node", "status"], "namespaces": ["namespace", "status"],
+    "allocs": ["alloc", "status"], "evals": ["eval", "status"], "deployment": ["deployment", "status"],
+    "nodes": ["node", "status"], "namespaces": ["namespace", "status"],
   ]
 
   private static func run(_ call: inout Invocation) -> Int32 {
@@ -27,6 +27,7 @@ enum StatusCommand {
     }
     do throws(ClientError) {
       guard let match = try find(id, client, call) else { return 1 }
+      if match.context == "jobs" { return call.handOn(to: JobStatusCommand.make(), [id]) }
       guard let command = commands[match.context] else { return call.fail("Unable to resolve ID: \"\(id)\"") }
       return show(id, command, call)
     } catch {

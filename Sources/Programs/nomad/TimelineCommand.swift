@@ -20,10 +20,10 @@ enum TimelineCommand {
         namespaces that the token may read, oldest first.
         Not in HashiCorp's Nomad CLI.
         """,
-      options: options + [Option(.node, .string, "<node>", "Show only what happened to this node and on it.")]
+      options: options + [Option(.node, .string, "<node>", "Show only what happened to this host and on it.")]
     ) { call in
       guard call.arguments.isEmpty else {
-        return call.failWithUsage("This command takes no arguments; for one job, run 'nomad job timeline <job>'")
+        return call.failWithUsage("This command takes no arguments; for one job, run 'nomad history <job>'")
       }
       guard let client = call.client() else { return 1 }
       guard call.flags.isGiven(.node) else { return show([], client, call) }
@@ -56,7 +56,7 @@ enum TimelineCommand {
   static func printHint(job: String? = nil, in namespace: String = "", _ call: Invocation) {
     guard call.console.isTerminal, !call.wantsJSONOrTemplate, call.showsHints else { return }
     let scope = ["", "default"].contains(namespace) ? "" : "-namespace=\(namespace.shellQuoted) "
-    let command = job.map { "nomad job timeline \(scope)\($0.shellQuoted)" } ?? "nomad timeline"
+    let command = job.map { "nomad history \(scope)\($0.shellQuoted)" } ?? "nomad timeline"
     call.console.printHint("`\(command.withoutControls())` shows what happened earlier.")
   }
 

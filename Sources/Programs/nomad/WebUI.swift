@@ -12,6 +12,7 @@ enum WebUI {
       options: [
         Option(.showURL, help: "Print the URL instead of opening it."),
         Option(.authenticate, help: "Log in with a link that works once."),
+        Option(.json, help: "Print the URL as JSON instead of opening it."),
       ], run: run)
   }
 
@@ -49,21 +50,29 @@ enum WebUI {
       return serve(client.request("GET", path.isEmpty ? "/ui/" : path, query).target, client, session, call)
     }
     let url = client.address.text + client.request("GET", path, query).target
-    guard call.flags.bool(.showURL) else {
+    guard onlyPrints(call) else {
       call.console.print("Opening URL \((client.address.text + client.request("GET", path, []).target).goQuoted)")
       let remedy = "run 'nomad ui -authenticate -show-url', and paste the link into the browser."
       return query.isEmpty ? open(url, call) : open(secret: url, call, remedy: remedy)
     }
-    call.console.print("URL for web UI: " + url)
+    print(url, call)
     return 0
+  }
+
+  private static func onlyPrints(_ call: Invocation) -> Bool { call.flags.bool(.showURL) || call.flags.bool(.json) }
+
+  private static func print(_ url: String, _ call: Invocation) {
+    guard call.flags.bool(.json) else { return call.console.print("URL for web UI: " + url) }
+    call.console.print(JSONValue.object(["URL": .string(url)]).text())
+    call.console.textStream = .error
   }
 
   private static func serve(_ target: String, _ client: APIClient, _ session: SSHSession, _ call: Invocation) -> Int32 {
     let gateway: BrowserGateway
     do throws(ClientError) { gateway = try BrowserGateway() } catch { return call.fail(error.text) }
     // The link is of no use once this command has ended, so it is also printed for a browser that does not open.
-    call.console.print("URL for web UI: " + gateway.url + target)
-    if !call.flags.bool(.showURL) { _ = open(secret: gateway.url + target, call, remedy: "open the link above.") }
+    print(gateway.url + target, call)
+    if !onlyPrints(call) { _ = open(secret: gateway.url + target, call, remedy: "open the link above.") }
     call.console.print("It works through \(session.name) until you press Ctrl-C.")
     exitQuietlyOnInterrupt()
     // An xdg-open that still runs would otherwise get this signal in place of the command.

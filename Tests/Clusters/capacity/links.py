@@ -80,7 +80,7 @@ def push(site, host):
     layer = os.urandom(BYTES)
     write_archive(host.root / "image.tar", layer)
     began = time.monotonic()
-    expect_in(host.run(f"NOMAD_INVITATION={site.invitation} nomad image push -input image.tar app"), "to 2 nodes")
+    expect_in(host.run(f"NOMAD_INVITATION={site.invitation} nomad image push -input image.tar app"), "to 2 hosts")
     taken = time.monotonic() - began
     for holder in site.clients:
         expect(any(blob.stat().st_size == BYTES and blob.read_bytes() == layer for blob in blobs(holder)), True)
@@ -159,7 +159,7 @@ def test_bulk_data_passes_the_leader_only_if_it_must(options):
 
     def push_anew():
         write_archive(leader.root / "image.tar", os.urandom(megabytes * 1_000_000))
-        expect_in(site.nomad("image push -input image.tar app"), "to 2 nodes")
+        expect_in(site.nomad("image push -input image.tar app"), "to 2 hosts")
 
     content = os.urandom(megabytes * 1_000_000)
     (site.create("db", "two") / "file").write_bytes(content)

@@ -114,7 +114,7 @@ def dump_and_restore(site):
 
     site.query("drop table orders")
     expect(site.query("select count(*) from pg_stat_user_tables"), "0\n")
-    site.play("nomad alloc exec")
+    site.play("nomad exec db pg_restore")
     expect(site.query("select number from orders"), "42\n")
 
 

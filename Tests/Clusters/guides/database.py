@@ -113,7 +113,7 @@ def test_database(options):
     expect({each["ID"] for each in running(server, "web")}, instances)
     passed("The data outlives the database's allocation, and the application recovers by itself")
 
-    importing, dump = block("database.md", "$ nomad job exec db psql"), pathlib.Path(sandbox.HOME, "dump.sql")
+    importing, dump = block("database.md", "$ nomad exec db psql"), pathlib.Path(sandbox.HOME, "dump.sql")
     dump.write_text("create table customers (name text);\ncopy customers from stdin;\nAda\nBob\n\\.\nnonsense;\n")
     shell(importing.steps()[0][1], status=3)
     dump.write_text(dump.read_text().replace("nonsense;", ""))
@@ -122,7 +122,7 @@ def test_database(options):
     passed("A dump is imported wholly or not at all")
 
     dump.unlink()
-    block("database.md", "$ nomad job exec db pg_dump").follow(shell)
+    block("database.md", "$ nomad exec db pg_dump").follow(shell)
     sandbox.shell(f"{psql} -c 'delete from customers'")
     shell(importing.steps()[0][1])
     expect(sandbox.shell(f"{psql} -Atc 'select name from customers'"), "Ada\nBob\n")
@@ -133,6 +133,6 @@ def test_database(options):
     block("volumes.md", "$ tar").follow(shell)
     volume = next(each["ID"] for each in server.ask("volumes?type=host") if each["Name"] == "uploads")
     shell(f"diff -r old-uploads {server.ask(f'volume/host/{volume}')['HostPath']}")
-    block("volumes.md", "$ nomad job exec files tar").follow(shell)
+    block("volumes.md", "$ nomad exec files tar").follow(shell)
     shell("mkdir exported; tar -xC exported -f uploads.tar; diff -r old-uploads exported")
     passed("Files are imported into the volume that `nomad deploy` has made, and exported again")

@@ -60,10 +60,10 @@ BLOCKS = {name: pages.block(f"{page}.md", start) for page, starts in {
         login=WEB + "…=login", staging="$ echo", office=WEB + "…=office", depth="- traefik", secure=WEB + "…=secure",
         headers="$ curl -i https://example.com", compress=WEB + "…=compress", limit=WEB + "…=limit",
         proxy_init="nomad ingress init…-trusted-proxy", wildcard="nomad var put -namespace", own="nomad var put -force",
-        maintenance="name: maintenance", closing="$ nomad deploy maintenance", opening="$ nomad job remove",
+        maintenance="name: maintenance", closing="$ nomad deploy maintenance", opening="$ nomad remove",
         job='job "shop"', job_deploy="$ nomad deploy shop.nomad.hcl"),
     "network": dict(game="services:", published="$ nomad deploy", port='port "game"'),
-    "separation": dict(allow="services:", calls="$ nomad job exec", closed='job "shop"',
+    "separation": dict(allow="services:", calls="$ nomad exec", closed='job "shop"',
                        customer="nomad namespace apply", ada="$ export NOMAD_NAMESPACE"),
     "recipes": dict(reports='job "reports"', forced="$ nomad job run reports", crontab="30 6",
                     registry="docker --config", worker="services:"),
@@ -144,7 +144,7 @@ class Site:
                 expect_shown(output, shown)
                 print(f"$ {command}\n{output}", end="")
 
-            only_looks = command.startswith(("curl", "nomad job logs", "nomad job exec"))
+            only_looks = command.startswith(("curl", "nomad logs", "nomad exec"))
             eventually(step, PATIENCE, 1) if only_looks else step()
 
     def sees(self, arguments, *parts):
@@ -266,9 +266,9 @@ def public_ports_answer_outside(site):
 @THEN.add
 def only_admitted_jobs_connect(site):
     site.play("calls")
-    site.host.ask("nomad job exec blog wget -qO- http://store:8000")
+    site.host.ask("nomad exec blog wget -qO- http://store:8000")
     for name in ("api", "store"):
-        expect_in(site.host.run(f"nomad job exec shop-staging wget -qO- http://{name}:8000", 1), "refused")
+        expect_in(site.host.run(f"nomad exec shop-staging wget -qO- http://{name}:8000", 1), "refused")
 
 
 @THEN.add
@@ -284,7 +284,7 @@ def a_customer_deploys_into_her_namespace_only(site):
 
 @THEN.add
 def a_private_image_and_a_line_for_cron(site):
-    expect_in(site.host.run("nomad job exec shop worker cat /origin"), "worker 1")
+    expect_in(site.host.run("nomad exec shop worker cat /origin"), "worker 1")
     command = text("crontab").partition(" root ")[2]
     expect_in(site.host.run(command), "clearsessions in shop")
 

@@ -156,12 +156,12 @@ def a_colleague_gets_access_and_deploys(site):
     site.play("access.md", "laptop$ nomad acl accept", answer=site.fill("ni1.…") + "\n")
     site.check_out("laptop", SHOP)
     site.machines["laptop"].run("nomad deploy")
-    site.play("history.md", "$ nomad job timeline -since 30d", repeats=True)
+    site.play("history.md", "$ nomad history -since 30d", repeats=True)
 
 
 @STEPS.add
 def logs_are_followed(site):
-    [(_, command, shown)] = steps_of("logs.md", "$ nomad job logs -f")
+    [(_, command, shown)] = steps_of("logs.md", "$ nomad logs -f")
     pid = site.first.run(f": >followed; {command} >followed 2>&1 & echo $!")
     eventually(lambda: expect_shown((site.first.root / "followed").read_text(), shown))
     (site.local(0) / "next").write_text("GET /later 200\n")
@@ -174,13 +174,13 @@ def logs_are_followed(site):
 def a_crash_is_found_afterwards(site):
     site.values["791aad38"] = site.instances()[1]["ID"][:8]
     (site.local(1) / "crash").touch()
-    site.play("history.md", "$ nomad job timeline shop", repeats=True)
-    site.play("logs.md", "$ nomad job logs -grep=panic -since", repeats=True)
+    site.play("history.md", "$ nomad history shop", repeats=True)
+    site.play("logs.md", "$ nomad logs -grep=panic -since", repeats=True)
     # With their dates, because the test may run at midnight.
     for example, offset in (("=03:10", -7200), ("=03:13", 7200)):
         site.values[example] = time.strftime("='%Y-%m-%d %H:%M'", time.localtime(time.time() + offset))
-    site.play("logs.md", "$ nomad job logs -since=03:10", repeats=True)
-    for line in pages.block("logs.md", "nomad job logs -grep='timeout").text.splitlines():
+    site.play("logs.md", "$ nomad logs -since=03:10", repeats=True)
+    for line in pages.block("logs.md", "nomad logs -grep='timeout").text.splitlines():
         output = site.first.run(site.fill(line) + "\ncat shop.log" * (">" in line))
         expect_in(output, "timeout after" if "timeout" in line else "cannot reach the database")
     site.play("logs.md", "host1# ls /var/lib")
@@ -198,7 +198,7 @@ def a_pipeline_deploys_and_access_is_revoked(site):
     site.play("access.md", "host1# nomad acl invite -policy deployer ci")
     site.check_out("runner", SHOP.replace("count = 2", 'count = 2\n    meta { build = "2" }'))
     site.play("access.md", "runner$ export")
-    eventually(lambda: expect_in(site.first.run("nomad job timeline shop"), "by ci, commit"))
+    eventually(lambda: expect_in(site.first.run("nomad history shop"), "by ci, commit"))
     site.values["3f2c9a1e-…"] = re.search(r"^ada .*?(\S{36})", site.first.run("nomad acl token list"), re.M)[1]
     site.play("access.md", "host1# nomad acl token list")
     site.play("access.md", "laptop$ nomad job status", repeats=True)

@@ -78,7 +78,7 @@ def stopping(options, node):
     held = hold("api", 1)
     for _ in range(2):
         expect_in(restart(options, node, "api", status=1), "The restart has not finished: Failed")
-        says(node, "api", "The rolling restart has stopped.", "code 7", "nomad job restart -rolling api")
+        says(node, "api", "The rolling restart has stopped.", "code 7", "nomad restart api")
         eventually(lambda: expect(versions(node, "api"), [1, 0]))
     held.unlink()
     expect_in(restart(options, node, "api"), "restarted successfully")

@@ -60,7 +60,7 @@ def test_logs(options):
     second.start()
     eventually(lambda: expect(sorted(texts("web")), ["panic: no database", "starts default"]), 60)
     expect(texts("-all", "report"), ["done"])
-    expect_in(nomad("alloc", "logs", crashed[:8], status=1), f"nomad job logs -alloc={crashed[:8]} web")
+    expect_in(nomad("alloc", "logs", crashed[:8], status=1), f"nomad logs -alloc={crashed[:8]} web")
 
     script = "echo PANIC again; seq 6000; touch local/more; exec tail -f local/more"
     run(first, job_file("web", script, group=ON % "first"))

@@ -79,7 +79,7 @@ import Workload
     scene.deployment(.failed, "Failed due to unhealthy allocations")
     scene.allocation(.failed, [.started(9), .exited(8, 2)])
     #expect(scene.said == ["error api: The deployment of version 1 failed. Task app exited with code 2 on pi1."])
-    #expect(scene.diagnostic.commands.last == "nomad job revert api 0" && !scene.diagnostic.taskRunKey.isEmpty)
+    #expect(scene.diagnostic.commands.last == "nomad rollback api 0" && !scene.diagnostic.taskRunKey.isEmpty)
   }
 
   @Test mutating func `a canary that has failed is told, though the earlier version runs in full`() throws {
@@ -89,7 +89,7 @@ import Workload
     scene.allocation(.failed, [.started(9), .exited(8, 2)]) { $0.health = AllocationHealth(isCanary: true) }
     scene.evaluation(.pending) { $0.waitUntil = GoTime(Scene.ago(-25)) }
     #expect(scene.said == ["warning api: Task app exited with code 2 on pi1. It is a canary of version 1."])
-    #expect(scene.diagnostic.commands.last == "nomad job revert api 0")
+    #expect(scene.diagnostic.commands.last == "nomad rollback api 0")
   }
 
   @Test mutating func `a system job counts nodes`() throws {

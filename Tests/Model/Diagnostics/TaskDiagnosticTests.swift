@@ -52,7 +52,7 @@ import Workload
     #expect(scene.diagnostic.next == "Next try" && scene.diagnostic.nextAt == Scene.ago(-10).unixMilliseconds)
     #expect(
       scene.diagnostic.commands == [
-        "nomad alloc logs -stderr 00000003 app", "nomad alloc restart -all-tasks 00000003",
+        "nomad logs -stderr 00000003 app", "nomad alloc restart -all-tasks 00000003",
         "nomad job run worker.nomad.hcl",
       ])
     #expect(scene.overview().jobs.map(\.state) == [.failing])

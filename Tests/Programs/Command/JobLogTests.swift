@@ -29,6 +29,13 @@ import Testing
     #expect(agent.errors.contains("g[1] t stdout has earlier output"))
   }
 
+  @Test func `-f -json prints an object for each line, as a search does`() throws {
+    #expect(run("-f -json", first, end) == 0)
+    let lines = try agent.output.split(separator: "\n").map { try JSONValue(parsing: Array($0.utf8)) }
+    #expect(lines.map { $0["Text"] } == ["b", "c"] && lines.first?["Time"] == "1970-01-01T00:00:05.007Z")
+    #expect(lines.allSatisfy { $0["Group"] == "g" && $0["JobID"] == "web" && $0["Stream"] == "stdout" })
+  }
+
   private func answerSearches(_ page: @escaping (String) -> String) {
     agent.respond = {
       $0.target.hasPrefix("/v1/history/logs")

@@ -54,7 +54,7 @@ import Testing
     let agent = agent(nodeNamed: "ash")
     #expect(agent.run("node drain -enable -yes cedar") == 1 && agent.writes.isEmpty)
     #expect(agent.errors.contains("\"cedar\""))
-    #expect(agent.run("node status brich") == 1 && agent.errors.contains("No node has this name"))
+    #expect(agent.run("node status brich") == 1 && agent.errors.contains("No host has this name"))
   }
 
   @Test func `a node's name wins over an ID that begins with it`() {

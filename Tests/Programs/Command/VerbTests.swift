@@ -187,6 +187,7 @@ import Testing
     for verb in verbs {
       #expect(agent.run(verb + " -help") == 0 && agent.output.count { $0 == "\n" } <= 26, "\(agent.output)")
       #expect(agent.output.split(separator: "\n").prefix(3).contains { $0.hasPrefix("    nomad " + verb) })
+      #expect(agent.output.contains("-json"), "\(verb)")
     }
   }
 
@@ -207,6 +208,62 @@ import Testing
     let given: JSONValue = [["At": 1_800_000_000_123, "StartTime": 1_800_000_000_123_456_789, "MinHealthyTime": 10]]
     let text: JSONValue = "2027-01-15T08:00:00.123Z"
     #expect(given.withTimesAsText == [["At": text, "StartTime": text, "MinHealthyTime": 10]])
+  }
+
+  @Test func `with -json, the output of a command in a service does not spoil the outcome`() throws {
+    agent.messages = [#"{"stdout": {"data": "aGkK"}}"#, #"{"exited": true, "result": {"exit_code": 3}}"#]
+    #expect(agent.run("exec -json web echo hi") == 3 && agent.errors == "hi\n")
+    #expect(try JSONValue(parsing: Array(agent.output.utf8))["ExitCode"] == 3)
+  }
+
+  @Test func `ui -json prints the link`() throws {
+    #expect(agent.run("ui -json") == 0)
+    #expect(try JSONValue(parsing: Array(agent.output.utf8))["URL"]?.string?.hasPrefix("http") == true)
+  }
+
+  /// Makes `shop` a Compose application whose `web` fails its check, and whose `db` has lost its only instance.
+  private func breakShop() {
+    agent.answers["/v1/job/shop"] = [
+      "ID": "shop", "Namespace": "default", "Version": 4, "Meta": ["nomadd_network": "closed"],
+      "TaskGroups": [["Name": "web", "Count": 1], ["Name": "db", "Count": 1], ["Name": "cron", "Count": 0]],
+    ]
+    agent.answers["/v1/job/shop/allocations?all=false"] = [
+      [
+        "ID": .string(Self.instance), "TaskGroup": "web", "NodeName": "ash", "DesiredStatus": "run", "JobVersion": 4,
+        "ClientStatus": "running", "FailingChecks": [["Kind": "unhealthy", "Problem": "status 500"]],
+      ],
+      ["ID": "former", "TaskGroup": "db", "DesiredStatus": "stop", "ClientStatus": "lost"],
+    ]
+    for part in ["deployment", "summary", "evaluations"] { agent.answers["/v1/job/shop/" + part] = .null }
+    let diagnostics: [JSONValue] = ["shop", "blog"].map {
+      ["Subject": .string($0), "Namespace": "default", "Summary": .string("trouble of " + $0)]
+    }
+    agent.answers["/v1/overview"] = [
+      "Verdicts": .array(diagnostics), "Jobs": [["Key": "shop@default", "State": "degraded"]],
+    ]
+    agent.answers["/v1/search"] = ["Matches": ["jobs": ["shop"]]]
+    agent.respond = { _ in nil }
+  }
+
+  @Test func `the status of an application shows its trouble, its services and their hosts`() {
+    breakShop()
+    #expect(agent.run("status shop") == 0, "\(agent.errors)")
+    let lines = agent.output.split(separator: "\n").map { $0.split(separator: " ").joined(separator: " ") }
+    #expect(lines.prefix(2) == ["shop: trouble of shop", "shop: degraded, version 4"])
+    #expect(lines.contains { $0.hasPrefix("web 12ab34cd ash 4") && $0.hasSuffix("unhealthy: status 500") })
+    #expect(lines.suffix(2) == ["db - - - - no instance", "cron - - - - stopped"])
+    #expect(agent.run("status db") == 0 && !agent.output.contains("12ab34cd"))
+    for line in ["job status shop", "status -verbose shop"] {
+      #expect(agent.run(line) == 0 && agent.output.contains("Allocations"), "\(line): \(agent.errors)")
+    }
+  }
+
+  @Test func `status -json has the diagnostics of the application`() throws {
+    breakShop()
+    #expect(agent.run("status -json shop") == 0, "\(agent.errors)")
+    let diagnostics = try JSONValue(parsing: Array(agent.output.utf8)).array?.first?["Diagnostics"]?.array
+    #expect(diagnostics?.map { $0["Summary"] } == ["trouble of shop"])
+    #expect(agent.run("job status -json shop") == 0 && !agent.output.contains("Diagnostics"))
   }
 
   @Test(arguments: [

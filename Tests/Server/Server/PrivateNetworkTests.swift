@@ -34,7 +34,7 @@ import Workload
   @Test func `nodes that register together get a subnet each, until none is left`() throws {
     let results = server.together((1...4).map { registration($0, wish: "10.92.6.0/23") })
     #expect(try members("Subnet", after: []) == [0, 2, 4].map { "10.92.\($0).0/23" })
-    #expect("\(results[3])".contains("is full: it has room for 3 nodes"))
+    #expect("\(results[3])".contains("is full: it has room for 3 hosts"))
     #expect(server.machine.clusterForJoiners.details()?.newNodeRefusal.contains("is full") == true)
   }
 

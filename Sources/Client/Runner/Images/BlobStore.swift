@@ -11,7 +11,7 @@ public final class BlobStore {
 
   /// Calls `Nomadd.ReadImage` in a namespace.
   public var callLeader: (ImageRequest, String, @escaping Completion) -> Void = { _, _, completion in
-    completion(ImageProgress(failure: "the client has no server"))
+    completion(ImageProgress(failure: "the host has no server"))
   }
 
   let directory: BlobDirectory
@@ -60,7 +60,7 @@ public final class BlobStore {
     let progress = try await fetch(reference)
     if let image = progress.image, progress.missing.isEmpty, progress.failure.isEmpty { return image }
     let cause = progress.failure.isEmpty ? "" : " (\(progress.failure))"
-    let lost = "no running node has all its layers; run '\(reference.pushCommand)', and the job again\(cause)"
+    let lost = "no running host has all its layers; run '\(reference.pushCommand)', and the job again\(cause)"
     let text = "Failed to pull `\(reference.name)`: \(progress.missing.isEmpty ? progress.failure : lost)"
     throw TaskFailure(.driver, text, isFinal: false)
   }

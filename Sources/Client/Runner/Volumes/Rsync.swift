@@ -100,7 +100,7 @@ struct Rsync {
     // The features are the letters after "e." in a word such as `-logDtprze.iLsfxCIvu`.
     let flags = announcement.split(separator: " ").first { $0.hasPrefix("-") && $0.contains("e.") }
     guard let features = flags?.split(separator: ".").last, features.allSatisfy({ $0.isASCII && $0.isLetter }) else {
-      throw VolumeFailure("the other node's rsync is not understood; install version 3.2 or later")
+      throw VolumeFailure("the other host's rsync is not understood; install version 3.2 or later")
     }
     let command =
       ["rsync", "--server"] + Self.options(pass) + ["--compress", "-e.\(features)", ".", destination + "/"]

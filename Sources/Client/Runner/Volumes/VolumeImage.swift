@@ -41,7 +41,7 @@ public struct VolumeImage: Sendable {
 
   /// Replaces whatever is there with an empty file system, which is mounted, but neither reserved nor limited.
   func format(for capacity: Int64) throws {
-    guard geteuid() == 0 else { throw VolumeFailure("a capacity needs a client that runs as root; start it as root") }
+    guard geteuid() == 0 else { throw VolumeFailure("a capacity needs an agent that runs as root; start it as root") }
     try ProgramCall.require("mkfs.xfs", package: "xfsprogs")
     let bytes = try Self.fileBytes(for: capacity)
     remove()

@@ -68,7 +68,7 @@ public struct VolumeWorker {
   }
 
   private func work() throws -> [VolumeSnapshot] {
-    guard HostSystem.enterOwnMounts() else { throw VolumeFailure("copying a volume needs a client that runs as root") }
+    guard HostSystem.enterOwnMounts() else { throw VolumeFailure("copying a volume needs an agent that runs as root") }
     let scratch = try VolumeScratch(directories, resumes: order.verb == .receive, check: Self.requireAgent)
     var keepsCopy = false
     defer { scratch.close(keepingCopy: keepsCopy) }

@@ -86,7 +86,7 @@ private final class VolumeWorkerLink {
       // A sender that has missed the proof goes through the leader.
       guard let self, isUsed else { return }
       if link.isLost {
-        let text = "the link to the other node is lost; repeat the command, which can go through the leader"
+        let text = "the link to the other host is lost; repeat the command, which can go through the leader"
         return end(VolumeWorkerMessage(kind: .failed, texts: [text]))
       }
       if data != nil { shutdown(socket, Int32(SHUT_WR)) }
@@ -265,7 +265,7 @@ public final class VolumeWorkers {
     case .backup, .restore, .measure, .send, .receive:
       // The leader stops the tasks that write, but it does not know of their copies.
       if order.verb == .send, runner.copies.count(in: writers(order.volume.path)) > 0 {
-        return completion(.failure(.refused("a 'nomad job exec -new' uses the volume; end it, and try again")))
+        return completion(.failure(.refused("a 'nomad exec -new' uses the volume; end it, and try again")))
       }
       let ids = order.volumes.map(\.id)
       for link in links.values where link.order.volumes.contains(where: { ids.contains($0.id) }) { link.cancel() }

@@ -57,8 +57,8 @@ extension ComposeKey {
     rows("networks.*.driver_opts networks.*.labels volumes.*.labels", omitted),
     rows("networks.*.ipam", omitted, inner: "driver config options"),
     rows("volumes.*.name volumes.*.external", remark: "A note says that the volume is the application's own."),
-    rows("volumes.*.driver", .leftOut("The volume is a directory on one node."), ["local": .moot]),
-    rows("volumes.*.driver_opts", .leftOut("The volume is a directory on one node.")),
+    rows("volumes.*.driver", .leftOut("The volume is a directory on one host."), ["local": .moot]),
+    rows("volumes.*.driver_opts", .leftOut("The volume is a directory on one host.")),
     rows("secrets.*.file secrets.*.environment configs.*.file configs.*.environment", secrecy: .local),
     rows("configs.*.content", secrecy: .kept),
     rows("secrets.*.external configs.*.external", remark: "Whatever uses it is refused until it has a file."),
@@ -93,7 +93,7 @@ extension ComposeKey {
       "pull_policy", .leftOut("A release keeps its images until nomad deploy -pull."),
       ["always": .honoured, "missing if_not_present build": .moot]),
     rows("pull_refresh_after", .leftOut("A release keeps its images until nomad deploy -pull.")),
-    rows("platform", remark: "Only a build uses it. Each node pulls the image for its own processor."),
+    rows("platform", remark: "Only a build uses it. Each host pulls the image for its own processor."),
     rows("depends_on depends_on.*.required"),
     rows(
       "depends_on.*.condition", .refused("Write service_started, service_healthy or service_completed_successfully."),
@@ -117,26 +117,26 @@ extension ComposeKey {
       ["host none": .honoured, "bridge default": .moot]),
     rows("dns", .leftOut("With dns_servers in config, the task would not find the other services.")),
     rows("annotations dns_opt dns_search domainname external_links mac_address", omitted),
-    rows("logging", .leftOut("nomad job logs shows the output, which the clients rotate."), inner: "driver options"))
+    rows("logging", .leftOut("nomad logs shows the output, which the hosts rotate."), inner: "driver options"))
 
   private static let limits = below(
     "services.*.",
     rows("mem_limit mem_reservation pids_limit shm_size ulimits ulimits.*.soft ulimits.*.hard cap_drop"),
     rows("cpus deploy.resources.limits.cpus", remark: "A note says that it becomes a share."),
-    rows("cap_add security_opt sysctls", remark: "A note names each value that the clients do not allow by default."),
+    rows("cap_add security_opt sysctls", remark: "A note names each value that the hosts do not allow by default."),
     rows("gpus deploy.resources.reservations.devices", remark: "Only NVIDIA's cards. Notes say what differs."),
     rows("gpus.capabilities gpus.count gpus.device_ids gpus.driver"),
     rows("gpus.options", omitted),
     rows(
-      "privileged", .leftOut("It needs allow_privileged on the clients, and privileged = true in config."),
+      "privileged", .leftOut("It needs allow_privileged on the hosts, and privileged = true in config."),
       ["false": .moot]),
-    rows("pid", .leftOut("It needs allowed_modes on the clients, and pid_mode in config.")),
-    rows("ipc", .leftOut("It needs allowed_modes on the clients, and ipc_mode in config."), ["private": .moot]),
+    rows("pid", .leftOut("It needs allowed_modes on the hosts, and pid_mode in config.")),
+    rows("ipc", .leftOut("It needs allowed_modes on the hosts, and ipc_mode in config."), ["private": .moot]),
     rows(
       "runtime", .honoured, ["runc": .moot],
-      remark: "Except for nvidia with a card, it needs allow_runtimes on the clients, and runtime in config."),
+      remark: "Except for nvidia with a card, it needs allow_runtimes on the hosts, and runtime in config."),
     rows(
-      "devices", .leftOut("Add a devices block to config, and a constraint for the node that has the device."),
+      "devices", .leftOut("Add a devices block to config, and a constraint for the host that has the device."),
       inner: "source target permissions"),
     rows("oom_kill_disable use_api_socket", omitted, ["false": .moot]),
     rows("isolation", omitted, ["default": .moot]),

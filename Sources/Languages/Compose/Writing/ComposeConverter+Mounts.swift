@@ -154,7 +154,7 @@ extension ComposeConverter {
   func specification(of volume: ComposeVolume) -> JobText {
     let users = services.filter { $0.mounts.contains { $0.volume === volume } }
     var body = JobText()
-    body.comment("A directory on one node, for \(users.map(\.name).joined(separator: ", ")). It outlives the job.")
+    body.comment("A directory on one host, for \(users.map(\.name).joined(separator: ", ")). It outlives the job.")
     body.set("type", "host")
     body.set("name", name(of: volume))
     body.set("plugin_id", "mkdir")
@@ -225,7 +225,7 @@ extension ComposeConverter {
     let (shown, target) = (host.relative(path), entry.target)
     guard entry.isOwn || !Self.belongsToSystem(path) else {
       return .leftOut(
-        note: "\(path) is left out. It needs volumes { enabled = true } on the clients, and volumes in config.")
+        note: "\(path) is left out. It needs volumes { enabled = true } on the hosts, and volumes in config.")
     }
     if isSourceCode(path, of: entry.service) {
       return .leftOut(note: "The mount of the source code is left out, so the image has to contain it.")

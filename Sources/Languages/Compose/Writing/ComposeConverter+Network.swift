@@ -34,7 +34,7 @@ extension ComposeConverter {
         let isStatic = published.count == targets.count
         if isOfIngress { note("This port is taken where the ingress runs. Use -host NAME for HTTPS.", at: entry) }
         if !isStatic, !published.isEmpty { note("Any free port is used, not one of this range.", at: entry) }
-        if isStatic, service.count > 1 { note("With this port, each instance needs a node of its own.", at: entry) }
+        if isStatic, service.count > 1 { note("With this port, each instance needs a host of its own.", at: entry) }
         if service.isDatabase { note("This makes a database public. The other services need no port.", at: entry) }
         ports += targets.indices.map { ComposePort(target: targets[$0], published: isStatic ? published[$0] : nil) }
       }

@@ -30,7 +30,7 @@ extension ComposeConverter {
       ?? min(limit ?? Self.usualReservation, Self.reservationMax)
     let grace = try service["stop_grace_period"]?.seconds()
     if let given = service["stop_grace_period"], grace ?? 0 > 30 {
-      note("More than 30 seconds need max_kill_timeout on the clients.", at: given)
+      note("More than 30 seconds need max_kill_timeout on the hosts.", at: given)
     }
     let signal = try service["stop_signal"]?.string().uppercased() ?? (service.isPostgres ? "INT" : nil)
 
@@ -157,7 +157,7 @@ extension ComposeConverter {
       guard let given = service[key] else { return [] }
       let all = given.texts + given.members.map(\.name)
       for text in all where !isAllowed(text) {
-        note("\(text) is left out of \(key). It needs \(setting) on the clients.", at: given)
+        note("\(text) is left out of \(key). It needs \(setting) on the hosts.", at: given)
       }
       return all.filter(isAllowed)
     }

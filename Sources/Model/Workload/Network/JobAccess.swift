@@ -110,7 +110,7 @@ public struct JobAccess: Record, Hashable, Sendable {
         } else if !tags.contains(tag) {
           found.append("\(place) has no effect in canary_tags; put it in tags")
         } else if name.contains("{") {
-          found.append("\(place) needs a service name that is the same on every node; remove its variables")
+          found.append("\(place) needs a service name that is the same on every host; remove its variables")
         }
       }
     }

@@ -58,7 +58,7 @@ public struct NetworkFault: Error, Hashable, Sendable, CustomStringConvertible {
       ("the firewall has lost Docker's rules, and they cannot be replaced (\(subject))", "restart Docker on that host")
     case .cannotSave: (subject, "make room, or a reboot will need the servers")
     case .noSubnet:
-      ("the servers give it no subnet (\(subject))", "compare private_network on all hosts, or purge old nodes")
+      ("the servers give it no subnet (\(subject))", "compare private_network on all hosts, or purge old hosts")
     case .tableBlocks:
       (
         "the nftables table \"\(subject)\" blocks the private network",

@@ -74,8 +74,8 @@ public struct PrivateNetwork: Hashable, Sendable, CustomStringConvertible {
 
   /// Why a further node is refused, and the remedy. It has no capital and no full stop.
   public var refusalWhenFull: String {
-    "the private network \(self) is full: it has room for \(nodesMax) nodes. Drain a node and stop its agent, or "
-      + "set a wider range with `nomadd init --private-network RANGE` on each server and `nomadd join` on each client"
+    "the private network \(self) is full: it has room for \(nodesMax) hosts. Drain a host and stop its agent, or "
+      + "set a wider range with `nomadd init --private-network RANGE` on each server and `nomadd join` on the others"
   }
 
   /// Reads a subnet's description; nil unless it is one of `subnets`.

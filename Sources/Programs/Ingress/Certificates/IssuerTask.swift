@@ -260,6 +260,6 @@ package struct IssuerTask {
     guard Set(statuses) != [200] else { return nil }
     return IngressProblem(
       "The order waits until the proxies send challenges to the issuer.",
-      forOperator: "If this lasts, check the job ingress, and that the clients reach each other.")
+      forOperator: "If this lasts, check the job ingress, and that the hosts reach each other.")
   }
 }

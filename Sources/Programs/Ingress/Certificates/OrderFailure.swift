@@ -22,7 +22,7 @@ struct OrderFailure {
   }
 
   private static let readLog =
-    "run 'nomad alloc exec -namespace ingress -task lego -job certificates cat /secrets/failure.log' for details"
+    "run 'nomad exec -namespace ingress -task lego -job certificates cat /secrets/failure.log' for details"
 
   let log: String
   let name: String
@@ -76,7 +76,7 @@ struct OrderFailure {
       let repair =
         usesDNSChallenge
         ? "Check that the DNS provider serves the name's zone"
-        : "Point all A and AAAA records of the name at this cluster's clients and open port 80"
+        : "Point all A and AAAA records of the name at this cluster's hosts and open port 80"
       return IngressProblem("The CA could not validate \(name) (\(detail)).", forOperator: "\(repair), \(thenRenew)")
     case "rateLimited":
       return IngressProblem(

@@ -56,7 +56,7 @@ package struct JobRoutes {
     let taken: [Int] = [settings?.httpPort ?? 80, settings?.httpsPort ?? 443]
     return taken.filter { wanted.contains($0) }.map { port in
       "the ingress uses port \(port) too, so this job fits only where no proxy runs, and may take a proxy's place "
-        + "after a drain; use a dynamic port with Traefik tags, or constrain the job to clients without a proxy"
+        + "after a drain; use a dynamic port with Traefik tags, or constrain the job to hosts without a proxy"
     }
   }
 
@@ -126,7 +126,7 @@ package struct JobRoutes {
       missing = Self.unregisteredServices(of: job, among: registered)
       return missing.isEmpty
     }
-    return missing.map { "The service \($0.quoted) is not registered with its tags yet. Check 'nomad job status'." }
+    return missing.map { "The service \($0.quoted) is not registered with its tags yet. Check 'nomad status'." }
   }
 
   /// Waits until no stopped instance asks for a route any more, since its rules pass to its successor only then. One

@@ -122,7 +122,7 @@ struct OutcomeMachine {
 extension IngressProblem {
   fileprivate static let slowOrder = Self(
     "The order has not finished within \(OutcomeMachine.orderingSeconds / 60) minutes.",
-    forOperator: "Read 'nomad job logs -namespace ingress certificates'.")
+    forOperator: "Read 'nomad logs -namespace ingress certificates'.")
 
   fileprivate static let noInstance = Self(
     "The service has no healthy instance.", remedy: "Run 'nomad status' to see which check fails.")
@@ -135,7 +135,7 @@ extension IngressProblem {
   fileprivate static func notServed(_ object: String, at address: String) -> Self {
     Self(
       "The proxy at \(address) does not serve the \(object).",
-      forOperator: "If this lasts, read 'nomad job logs -namespace ingress ingress'.")
+      forOperator: "If this lasts, read 'nomad logs -namespace ingress ingress'.")
   }
 
   fileprivate static func rejectedRouter(_ error: String) -> Self {

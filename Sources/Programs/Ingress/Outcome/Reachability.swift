@@ -15,7 +15,7 @@ struct Reachability {
     let address = "\(target.address)"
     let cutOff = proxies.filter { failures[$0.allocID]?[address] != nil }.sorted { $0.nodeName < $1.nodeName }
     guard let first = cutOff.first, let reason = failures[first.allocID]?[address] else { return nil }
-    let host = proxies.first { $0.nodeID == target.nodeID }?.nodeName ?? "the node \(target.nodeID.prefix(8))"
+    let host = proxies.first { $0.nodeID == target.nodeID }?.nodeName ?? "the host \(target.nodeID.prefix(8))"
     let names = cutOff.prefix(3).map(\.nodeName).joined(separator: ", ") + (cutOff.count > 3 ? " and others" : "")
     let subject = cutOff.count == 1 ? "The proxy" : "The proxies"
     let cause = "\(subject) on \(names) cannot reach the instance at \(address) on \(host) (\(reason))."
@@ -27,7 +27,7 @@ struct Reachability {
     }
     let ports = (20000...32000).contains(port) ? "20000:32000" : "\(port)"
     let rule =
-      "On \(host), allow TCP port \(port) from the other clients, as with "
+      "On \(host), allow TCP port \(port) from the other hosts, as with "
       + "'ufw allow proto tcp from \(first.address) to any port \(ports)'."
     return IngressProblem(cause, forOperator: isPrivate(target.address.host) ? Self.tunnelRule(to: host) : rule)
   }
@@ -37,7 +37,7 @@ struct Reachability {
     let host = proxies.first { $0.address == address }?.nodeName ?? address
     let rule =
       IPAddress(address).map(isPrivate) == true
-      ? Self.tunnelRule(to: host) : "The clients must reach each other's HTTPS port."
+      ? Self.tunnelRule(to: host) : "The hosts must reach each other's HTTPS port."
     return IngressProblem(
       "The proxy on \(host) does not answer (\(reason)).", forOperator: "If this lasts, check the job ingress. " + rule)
   }
@@ -48,7 +48,7 @@ struct Reachability {
 
   private static func tunnelRule(to host: String) -> String {
     let port = PrivateNetwork.tunnelPort
-    return "The private network needs UDP port \(port) between \(host) and the other clients, as with "
+    return "The private network needs UDP port \(port) between \(host) and the other hosts, as with "
       + "'ufw allow \(port)/udp', also in a provider's firewall."
   }
 }

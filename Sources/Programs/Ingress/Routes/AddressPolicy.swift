@@ -129,8 +129,8 @@ extension IngressProblem {
     remedy: "Remove it, or ask the operator for 'nomad network allow JOB jobs hosts metadata'.")
 
   static let bridgeAddress = Self(
-    "The service has a bridge network address. On other clients, that address may belong to a different container.",
-    remedy: "Map a port and set address_mode = \"host\", or add the tag \(AddressPolicy.routableTag) if all clients "
+    "The service has a bridge network address. On other hosts, that address may belong to a different container.",
+    remedy: "Map a port and set address_mode = \"host\", or add the tag \(AddressPolicy.routableTag) if all hosts "
       + "reach the service at that address.")
 
   fileprivate static let metadataAddress = Self(
@@ -139,5 +139,5 @@ extension IngressProblem {
 
   fileprivate static let noAddress = Self(
     "The service has no port, or no IP address other than a loopback or link-local one.",
-    remedy: "Give it a port on an address that all clients can reach.")
+    remedy: "Give it a port on an address that all hosts can reach.")
 }

@@ -71,7 +71,7 @@ struct RebuiltCluster {
         [job.id, job.parentID].contains { !$0.isEmpty && [$0, job.namespace + "/" + $0].contains(name) }
       }
       guard !jobs.isEmpty else {
-        throw StartFailure(sentence: "there is no job \(name.quoted) to skip; see `nomad job status -namespace '*'`")
+        throw StartFailure(sentence: "there is no job \(name.quoted) to skip; see `nomad status -namespace '*'`")
       }
       for job in jobs where !job.stop { try stop(job, because: "of --skip") }
     }

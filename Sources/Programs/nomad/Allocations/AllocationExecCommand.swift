@@ -155,7 +155,7 @@ private struct ExecTerminal {
       return nil
     case .message(let bytes):
       guard let message = try? JSONValue(parsing: bytes).as(ExecMessageView.self) else { return [] }
-      for (output, stream) in [(message.stdout, StandardStream.output), (message.stderr, .error)] {
+      for (output, stream) in [(message.stdout, console.textStream), (message.stderr, .error)] {
         if let text = output.data, let data = try? Base64.decode(text) {
           console.writeRaw(data, to: stream)
         }

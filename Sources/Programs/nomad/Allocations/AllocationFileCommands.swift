@@ -54,7 +54,7 @@ enum AllocationLogsCommand {
     let namespace = source.namespace == "default" ? "" : "-namespace=\(source.namespace) "
     let selection =
       isID ? "-alloc=\(source.allocationID.prefix(8)) \(source.jobID.shellQuoted)" : "-all \(name.shellQuoted)"
-    call.console.printHint("The nodes still have output: nomad job logs \(namespace)\(selection)".withoutControls())
+    call.console.printHint("The hosts still have output: nomad logs \(namespace)\(selection)".withoutControls())
   }
 }
 

@@ -52,11 +52,11 @@ final class FailureAdvisor {
     if let noLeaderRequest { return adviceOnQuorum(noLeaderRequest) }
     if wasDenied, canLogIn { return "'nomad login' gets a new token, with the rights that you have now." }
     if invalidIDRequest?.target.hasPrefix("/v1/nodes?") == true {
-      return "No node has this name or ID. 'nomad node status' lists the nodes."
+      return "No host has this name or ID. 'nomad node status' lists the hosts."
     }
     if invalidIDRequest?.target.hasPrefix("/v1/allocations?") == true {
       return
-        "This is not an ID, nor a job with an allocation in this namespace. 'nomad job status' lists the jobs."
+        "This is not an ID, nor a job with an instance in this namespace. 'nomad status' lists the jobs."
     }
     if invalidIDRequest?.target.hasPrefix("/v1/deployment") == true {
       return "This is not a deployment ID. 'nomad job deployments JOB' lists those of a job."
@@ -140,7 +140,7 @@ final class FailureAdvisor {
     let setting = "NOMAD_ADDR or -address"
     if address.isSocket {
       return "No agent answers at the socket \(address.host). A task has one at secrets/api.sock while it and its "
-        + "client's agent run; check \(setting)."
+        + "host's agent run; check \(setting)."
     }
     let host = address.host.contains(":") ? "[\(address.host)]" : address.host
     let usual = "\(address.scheme == "https" ? "https" : "http")://\(host):4646"

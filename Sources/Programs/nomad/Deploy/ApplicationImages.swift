@@ -95,7 +95,7 @@ struct ApplicationImages {
       let wantsLatest = call.flags.bool(.pull) || task.config.flag("force_pull")
       let digest = try (wantsLatest ? nil : former) ?? Self.resolve(image, of: task, client, call)
       if digest.isEmpty, former?.isEmpty == false {
-        throw ClientError(text: "no node can tell what \(image) means now; see 'nomad status', and check the registry")
+        throw ClientError(text: "no host can tell what \(image) means now; see 'nomad status', and check the registry")
       }
       digests[image] = digest
       guard digest != former || digest.isEmpty else { continue }

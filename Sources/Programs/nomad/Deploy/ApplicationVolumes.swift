@@ -100,7 +100,7 @@ struct ApplicationVolumes {
     if hasRun, let lost = current?.hostVolumes.first(where: missing.contains) {
       throw ClientError(
         text: "the volume \(lost) is gone, and a new one would be empty; bring it back with 'nomad volume restore', or "
-          + "begin anew after 'nomad job remove \(job.id)'")
+          + "begin anew after 'nomad remove \(job.id)'")
     }
     for name in missing {
       let twins = [namespace + "--" + name, String(name.trimmingPrefix(namespace + "--"))]
@@ -146,7 +146,7 @@ struct ApplicationVolumes {
     for name in missing {
       var body = specifications[name] ?? Self.plainVolume(name, for: job)
       if let node = body[.nodeID]?.string {
-        guard let id = NodeLookup.fullID(node, client, call) else { throw ClientError(text: "\(name) has no node") }
+        guard let id = NodeLookup.fullID(node, client, call) else { throw ClientError(text: "\(name) has no host") }
         body[.nodeID] = .string(id)
       } else if let home = homes[name] {
         body[.nodeID] = .string(home.id)

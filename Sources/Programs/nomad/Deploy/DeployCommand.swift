@@ -159,7 +159,7 @@ struct DeployCommand {
       RegistrationOutput.printWarnings(warnings, about: application.isCompose ? nil : application.submitted, call)
     }
     guard !call.flags.bool(.detach) else {
-      call.console.print("The servers release it; see 'nomad job status \(running.name)'.")
+      call.console.print("The servers release it; see 'nomad status \(running.name)'.")
       return 0
     }
     if !isChanged { ReleaseMonitor.readAhead(job: running.name, evaluation: reply.evalID, client) }
@@ -210,7 +210,7 @@ struct DeployCommand {
     guard let busy else { return }
     throw ClientError(
       text: "another release is still running \(busy.taskGroup); repeat the command when that has ended "
-        + "('nomad alloc logs -f \(busy.id.prefix(8))'), or queue this one behind it with -force")
+        + "('nomad logs -f \(busy.id.prefix(8))'), or queue this one behind it with -force")
   }
 
   private func register(variables: String) throws -> WriteReplyView {

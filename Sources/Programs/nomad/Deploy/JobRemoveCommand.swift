@@ -27,7 +27,7 @@ enum JobRemoveCommand {
     let job = try client.getIfPresent(path, as: JobView.self)
     var record = try ApplicationRecord(of: name, client)
     guard job?.id == name || record.variable.exists else {
-      throw ClientError(text: "there is no such application; 'nomad job status' lists the full names")
+      throw ClientError(text: "there is no such application; 'nomad status' lists the full names")
     }
     record.volumes = Set(record.volumes + (job?.hostVolumes ?? [])).sorted()
     let shared = try client.jobs(otherThan: name).flatMap(\.hostVolumes)

@@ -25,7 +25,7 @@ struct ReleaseMonitor {
     var monitor = ReleaseMonitor(id: job, client: reader, call: call, output: ReleaseOutput(reader, call.console))
     do throws(ClientError) { return try monitor.follow(evaluation) } catch {
       return call.fail(
-        "The outcome is unknown (\(error.text)). The servers go on with the release; see 'nomad job status \(job)'.")
+        "The outcome is unknown (\(error.text)). The servers go on with the release; see 'nomad status \(job)'.")
     }
   }
 

@@ -24,7 +24,7 @@ struct ReleaseOutput {
       let isHealthy = allocation.deploymentStatus.healthy
       guard isHealthy == false || (crash != nil && isHealthy == nil), let text = allocation.complaint else { continue }
       reportedGroups.insert(allocation.taskGroup)
-      let place = "allocation \(allocation.id.prefix(8)) on \(allocation.nodeName)"
+      let place = "instance \(allocation.id.prefix(8)) on \(allocation.nodeName)"
       console.error("\(allocation.taskGroup): \(text) (\(place))".withoutControls())
       for (task, state) in allocation.taskStates where state.startedAt != nil && task == (crash?.task ?? task) {
         do throws(ClientError) {
@@ -34,7 +34,7 @@ struct ReleaseOutput {
             for line in Self.lastWords(of: lines) { console.error("  | " + line) }
             guard lines.count > Self.tailLines else { continue }
             let words = "\(stream == "stderr" ? "-stderr " : "")\(allocation.id.prefix(8)) \(task.withoutControls())"
-            console.error("  For more, run: nomad alloc logs " + words)
+            console.error("  For more, run: nomad logs " + words)
           }
         } catch {
           console.error("  Its output cannot be read: \(error.text)")

@@ -49,7 +49,7 @@ enum ImageCommands {
     let key = client.namespace + "/" + name
     if let source {
       if try isOperator(client), !source.engine.markPrivate(source.name, key: key) {
-        call.console.error("Warning: '\(source.engine.program) tag' has failed; on a node, tenants can run \(name).")
+        call.console.error("Warning: '\(source.engine.program) tag' has failed; on a host, tenants can run \(name).")
       }
     } else if case let engines = LocalEngine.installed(call), !engines.isEmpty, try isOperator(client) {
       // An archive need not have come from this machine, so a failure is usual.
@@ -67,7 +67,7 @@ enum ImageCommands {
     var push = ImagePush(saved: saved, client: client, call: call)
     let outcome = try push.run()
     let digest = push.saved.image.reference.digest
-    let nodes = outcome.holders.count == 1 ? "1 node" : "\(outcome.holders.count) nodes"
+    let nodes = outcome.holders.count == 1 ? "1 host" : "\(outcome.holders.count) hosts"
     let sent = binarySize(UInt64(push.sentBytes))
     call.console.print("==> Pushed \(saved.image.name) (\(digest.prefix(12))) to \(nodes); sent \(sent).")
     if outcome.holders.count == 1, !outcome.failure.isEmpty {
@@ -123,7 +123,7 @@ enum ImageCommands {
       all.isEmpty ? "No images" : table(lines.map { Array($0.dropFirst(client.namespace == "*" ? 0 : 1)) }))
     for image in all where image.isCurrent && image.copies == 0 {
       let command = ImageReference(namespace: image.namespace, name: image.name, digest: "").pushCommand
-      call.console.error("No running node has all layers of \(image.name). Start such a node, or run: \(command)")
+      call.console.error("No running host has all layers of \(image.name). Start such a host, or run: \(command)")
     }
     return 0
   }

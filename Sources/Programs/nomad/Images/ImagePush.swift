@@ -23,7 +23,7 @@ struct ImagePush {
     let body: RequestBody<ImageField> = [
       .name: .string(image.name), .architecture: .string(image.architecture), .blobs: .array(blobs),
     ]
-    var failure = ClientError(text: "the upload stays incomplete; see the nodes' logs")
+    var failure = ClientError(text: "the upload stays incomplete; see the hosts' logs")
     for attempt in 0..<Self.attemptsMax {
       do {
         var progress = try announce(body)
@@ -53,7 +53,7 @@ struct ImagePush {
     while true {
       let progress = try client.json(put("/v1/images", [], body.bytes)).as(ImageProgressView.self)
       guard progress.isBusy else { return progress }
-      call.console.print("    Copying between nodes")
+      call.console.print("    Copying between hosts")
     }
   }
 

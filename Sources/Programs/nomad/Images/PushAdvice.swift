@@ -49,7 +49,7 @@ final class PushAdvice {
         let index = names.firstIndex(of: name)
       else { continue }
       let command = ImageReference(namespace: namespace, name: names.remove(at: index), digest: "").pushCommand
-      console.printHint("A node cannot pull \(name), which this machine has. Run '\(command)', and the job again.")
+      console.printHint("A host cannot pull \(name), which this machine has. Run '\(command)', and the job again.")
     }
     return !names.isEmpty && current.contains { $0.clientStatus == "pending" }
   }

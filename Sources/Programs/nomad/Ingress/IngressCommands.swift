@@ -8,9 +8,9 @@ enum IngressCommands {
   static var all: [Subcommand] {
     [
       Subcommand(
-        words: ["ingress", "init"], synopsis: "Set up HTTPS on every client", usage: "[options]",
+        words: ["ingress", "init"], synopsis: "Set up HTTPS on every host", usage: "[options]",
         help: """
-          Runs Traefik on every client, and one issuer that orders certificates with lego.
+          Runs Traefik on every host, and one issuer that orders certificates with lego.
           This accepts the CA's terms of service, and needs a management token. To change
           one thing later, give only its option; the others stay as they are. An empty
           value, as in -trusted-proxy= or -domain example.org=, takes a setting away.

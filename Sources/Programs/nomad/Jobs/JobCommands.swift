@@ -89,7 +89,7 @@ enum JobStopCommand {
     Subcommand(
       words: ["job", "stop"], synopsis: "Take a job down, and stop its tasks", usage: "[options] <job>...",
       help: "Stops jobs, and waits until their tasks have ended. Volumes and variables stay, also with -purge; "
-        + "'nomad job remove' offers to delete them too.",
+        + "'nomad remove' offers to delete them too.",
       options: [
         JobCommands.detach, Option(.purge, help: "Remove the job and its history immediately."),
         Option(.global, help: "Stop the job in all its regions."), Option(.yes, help: "Do not ask for confirmation."),
@@ -157,6 +157,6 @@ enum JobStopCommand {
       if round == 4, call.console.isTerminal { call.console.printHint("Waiting for its tasks to end.") }
       call.system.pause(250)
     }
-    return call.fail("The job is stopped, but a task of it still runs after five minutes; see 'nomad job status'.")
+    return call.fail("The job is stopped, but a task of it still runs after five minutes; see 'nomad status'.")
   }
 }

@@ -9,6 +9,8 @@ struct JobLogPrinter {
   /// The standard output or standard error of one task in one allocation.
   private struct Source {
     let name: String
+    /// What `-json` prints with each of its lines.
+    let members: JSONObject
     /// The `sortTime` of the source's last line; nil before the first.
     var sortTime: Int64?
   }
@@ -84,7 +86,11 @@ struct JobLogPrinter {
       for source in message.sources where sources[source.source] == nil {
         // An allocation is named `<job>.<group>[<index>]`; the job and the dot are dropped.
         let name = "\(source.name.dropFirst(job.count + 1)) \(source.task) \(source.stream)"
-        sources[source.source] = Source(name: name.withoutControls())
+        var members = source.json.object ?? JSONObject()
+        (members["Source"], members["Status"]) = (nil, nil)
+        members["JobID"] = .string(job)
+        members["Group"] = .string(String(source.name.dropFirst(job.count + 1).prefix { $0 != "[" }))
+        sources[source.source] = Source(name: name.withoutControls(), members: members)
       }
       guard message.omitted > 0 else { return }
       warn("\(message.omitted) more tasks are left out. Select fewer with -group or -task, or use -since without -f.")
@@ -102,19 +108,22 @@ struct JobLogPrinter {
     guard var source = sources[message.source] else { return }
     // A time of 0 means that the line has no timestamp.
     let times = message.times.map { min(max(0, $0.integer ?? 0), Int64.max / 1000) }
-    let isTerminal = call.console.reachesTerminal(.output)
+    let (isJSON, isTerminal) = (call.flags.bool(.json), call.console.reachesTerminal(.output))
     for (index, line) in message.lines.enumerated() {
       let time = index < times.count ? times[index] : 0
       let isWanted = time == 0 || time >= since
       if source.sortTime == nil, isWanted, warnsOfTruncation, message.isTruncated {
-        warn("\(source.name) has earlier output, which -all or 'nomad alloc logs' shows.")
+        warn("\(source.name) has earlier output, which -all shows.")
       }
       if time == 0 { warn("\(source.name) has lines without a time, which are neither sorted nor left out by -since.") }
       let sortTime = max(source.sortTime ?? 0, time)
       source.sortTime = sortTime
       let text = line.string ?? ""
       guard isWanted, time < until, pattern?.matches(text.asShown) != false else { continue }
-      let whole = Self.line(text, at: time, from: source.name, isTerminal: isTerminal)
+      let whole =
+        isJSON
+        ? Self.line(text, at: time, beside: source.members)
+        : Self.line(text, at: time, from: source.name, isTerminal: isTerminal)
       heldLines.append(Line(text: whole, sortTime: sortTime, arrival: now))
     }
     sources[message.source] = source
@@ -126,6 +135,14 @@ struct JobLogPrinter {
     // A colour that a task has left switched on must not reach the lines of another task.
     let reset = isTerminal && shown.utf8.contains(0x1B) ? "\u{1B}[0m" : ""
     return "\(text(of: time)) \(source) | \(shown)\(reset)\n"
+  }
+
+  /// A line as `-json` prints it: one object with the members of its source, and a newline.
+  static func line(_ given: String, at time: Int64, beside members: JSONObject) -> String {
+    var object = members
+    object["Time"] = time == 0 ? JSONValue.null : .string(text(of: time))
+    object["Text"] = .string(given)
+    return JSONValue.object(object).text() + "\n"
   }
 
   /// RFC 3339 in UTC with milliseconds, or a dash.

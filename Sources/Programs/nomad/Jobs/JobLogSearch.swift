@@ -104,9 +104,7 @@ struct JobLogSearch {
       printedUntil = max(printedUntil, time + 1)
       if isJSON, var object = sources[Int(line.source)].json.object {
         object["CreateTime"] = nil
-        object["Time"] = .string(JobLogPrinter.text(of: time))
-        object["Text"] = .string(line.text)
-        texts.append(JSONValue.object(object).text() + "\n")
+        texts.append(JobLogPrinter.line(line.text, at: time, beside: object))
       } else {
         texts.append(JobLogPrinter.line(line.text, at: time, from: names[Int(line.source)], isTerminal: isTerminal))
       }

@@ -39,7 +39,7 @@ struct JobLogsCommand {
         Option(.until, .string, "<time>", "Show output before \(times)"),
         Option(.group, .string, "<name>", "Show only this group."),
         Option(.task, .string, "<name>", "Show only this task."),
-        Option(.alloc, .string, "<id>", "Show only the allocation whose ID begins like this."),
+        Option(.alloc, .string, "<id>", "Show only the instance whose ID begins like this."),
         Option(.stdout, help: "Show only standard output."), Option(.stderr, help: "Show only standard error."),
         Option(.all, help: "Show all output that is kept, also of past instances."),
         Option(.json, help: "Print a JSON object for each line."),
@@ -52,9 +52,7 @@ struct JobLogsCommand {
       return call.failWithUsage("Name an application, and perhaps one of its services")
     }
     let flags = call.flags
-    if flags.bool(.f), flags.isGiven(.until) || flags.bool(.json) {
-      return call.failWithUsage("-f cannot be combined with -until or -json")
-    }
+    if flags.bool(.f), flags.isGiven(.until) { return call.failWithUsage("-f cannot be combined with -until") }
     if flags.bool(.i), !flags.isGiven(.grep) { return call.failWithUsage("-i needs -grep") }
     let period: Period
     do throws(PeriodError) {
@@ -103,8 +101,8 @@ struct JobLogsCommand {
     let follows = flags.bool(.f)
     var search = JobLogSearch(call, match.client, job: match.id, period: period, stream: stream)
     let wantsPast =
-      flags.isGiven(.n) || flags.isGiven(.since) || flags.isGiven(.until) || flags.bool(.all) || flags.bool(.json)
-      || (!follows && (flags.isGiven(.grep) || flags.isGiven(.alloc)))
+      flags.isGiven(.n) || flags.isGiven(.since) || flags.isGiven(.until) || flags.bool(.all)
+      || (!follows && (flags.isGiven(.grep) || flags.isGiven(.alloc) || flags.bool(.json)))
     do throws(ClientError) {
       if wantsPast {
         if flags.isGiven(.n) { _ = try search.printLast(flags.integer(.n)) } else { try search.printAll() }

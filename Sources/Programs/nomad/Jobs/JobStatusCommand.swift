@@ -30,8 +30,13 @@ enum JobStatusCommand {
       let isBrief = match.hasRuns || call.flags.bool(.short)
       let reader = match.client.expecting(isBrief ? [] : details(of: match, call))
       let job = try call.expectingUILink(reader).get(match.path, as: JobView.self)
-      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(.array([try report(match, call)])) }
-      let code = try JobStatusReport(job: job, match: match, call: call).print()
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(try reports([match], client, call)) }
+      // What Nomad can run is shown as Nomad shows it, because scripts read that.
+      let isApplication = call.command.takesApplication && job.isApplication && !call.flags.bool(.verbose)
+      let code =
+        isApplication
+        ? try ApplicationStatus(job: job, match: match, call: call).print()
+        : try JobStatusReport(job: job, match: match, call: call).print()
       call.printUILink(
         "View job details and metrics", page: WebUI.page(ofJob: match.id, in: match.client.namespace), client
       ) { TimelineCommand.printHint(job: match.id, in: match.client.namespace, call) }
@@ -46,9 +51,8 @@ enum JobStatusCommand {
       if jobs.isEmpty, !call.wantsJSONOrTemplate || !call.command.takesApplication {
         call.console.print("No running jobs")
       } else if call.wantsJSONOrTemplate {
-        var reports: [JSONValue] = []
-        for job in jobs { reports.append(try report(JobLookup.Match(job: job, client: client), call)) }
-        return call.printJSONOrTemplate(.array(reports))
+        let matches = jobs.map { JobLookup.Match(job: $0, client: client) }
+        return call.printJSONOrTemplate(try reports(matches, client, call))
       } else {
         call.console.print(jobTable(jobs, withNamespace: client.namespace == "*"))
       }
@@ -66,8 +70,22 @@ enum JobStatusCommand {
     ]
   }
 
-  /// The object that `-json` prints for each job.
-  private static func report(_ match: JobLookup.Match, _ call: Invocation) throws(ClientError) -> JSONValue {
+  /// What `-json` prints. The verb adds each job's diagnostics, if the agent has an overview.
+  private static func reports(_ matches: [JobLookup.Match], _ client: APIClient, _ call: Invocation)
+    throws(ClientError) -> JSONValue
+  {
+    let overview = call.command.takesApplication ? DiagnosticReport.overview(client) : nil
+    var reports: [JSONValue] = []
+    for match in matches {
+      var report = try report(match, call)
+      let own = overview?.diagnostics(ofJob: match.id, in: match.client.namespace)
+      report["Diagnostics"] = own.map { .array($0.map(\.json)) }
+      reports.append(.object(report))
+    }
+    return .array(reports)
+  }
+
+  private static func report(_ match: JobLookup.Match, _ call: Invocation) throws(ClientError) -> JSONObject {
     let client = match.client
     let path = match.path
     let summary = try client.get(path + "/summary")

@@ -22,7 +22,8 @@ struct PortForwardCommand {
         Listens on 127.0.0.1 until it is interrupted, and leads each connection to the TCP port
         on which a current instance of the service listens. The local port 0 takes a free one.
         Needs the permission of 'alloc exec'. Not in HashiCorp's Nomad CLI.
-        """, options: [ChosenTask.taskOption], run: run)
+        """,
+      options: [ChosenTask.taskOption, Option(.json, help: "Print the local address as JSON.")], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
@@ -37,6 +38,13 @@ struct PortForwardCommand {
     do throws(ClientError) {
       try command.forward(isTrial: true) { true }
       let (listener, bound) = try listen(at: local, for: port)
+      if call.flags.bool(.json) {
+        let result: JSONValue = [
+          "Address": .string("127.0.0.1:\(bound)"), "Port": .integer(Int64(port)), "Service": .string(service.group),
+        ]
+        call.console.print(result.text())
+        call.console.textStream = .error
+      }
       call.console.print("Forwarding 127.0.0.1:\(bound) to port \(port) of \(service.group). Press Ctrl-C to stop.")
       try command.serve(listener)
     } catch {

@@ -18,7 +18,7 @@ struct NodeRebootCommand {
         + "health. The servers go on if this command ends; repeat it to follow them again. It needs a\n"
         + "management token.\n\nNot in HashiCorp's Nomad CLI.",
       options: [
-        Option(.all, help: "Reboot all nodes, one at a time and the leader last."),
+        Option(.all, help: "Reboot all hosts, one at a time and the leader last."),
         Option(.dryRun, help: "Only say what would happen."), Option(.yes, help: "Do not ask."),
         Option(.detach, help: "Return once the servers have begun."),
         Option(.timeout, .duration, "<duration>", "The limit for each wait, as for a host to return. Default: 15m"),

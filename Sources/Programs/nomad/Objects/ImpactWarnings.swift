@@ -209,7 +209,7 @@ struct ImpactWarnings {
     }
     return [
       "A volume named \(name) exists already, on \(Self.joinNames(sameNamed.map(nodeName), "and")). "
-        + "Unless it has moved from this node, this makes another, which has none of its data. "
+        + "Unless it has moved from this host, this makes another, which has none of its data. "
         + "A job that names \(name) may get either, unless its "
         + "volume block has sticky = true. To change the one that exists, add -id \(first.id.prefix(8))."
     ]
@@ -250,7 +250,7 @@ struct ImpactWarnings {
   private func nodeName(of volume: VolumeView) -> String {
     let id = volume.nodeID
     let name = (try? client.get("/v1/node/\(id.percentEncoded())", as: NodeView.self))?.name ?? ""
-    return name.isEmpty ? "node \(id.prefix(8))" : name
+    return name.isEmpty ? "host \(id.prefix(8))" : name
   }
 
   /// Warns if a group that writes to a volume gets a second instance.
@@ -268,7 +268,7 @@ struct ImpactWarnings {
         "Instances of group \(name) on one host all write to the volume \(volume.source), which corrupts a database."
       case "single-node-single-writer":
         "The volume \(volume.source) allows one writer, so each further instance of group \(name) waits for a volume "
-          + "of that name on another node."
+          + "of that name on another host."
       default: nil
       }
     }

@@ -66,7 +66,7 @@ struct NamespaceBelongings {
     let volumes = try ["host", "csi"].flatMap { try find("/v1/volumes", [("type", $0)])?.array ?? [] }
     let variables = try find("/v1/vars")?.array ?? []
     let lines = [
-      Self.line("running jobs (nomad job remove)", running),
+      Self.line("running jobs (nomad remove)", running),
       Self.line("jobs whose tasks have not ended yet", ending.map { $0.text("JobID") }),
       Self.line("volumes (nomad volume delete)", volumes.map { $0.text($0.text("Name").isEmpty ? "ID" : "Name") }),
       Self.line("variables (nomad var purge)", variables.map { $0.text("Path") }),

@@ -9,7 +9,7 @@ enum LeaveCommand {
       words: ["server", "leave"], synopsis: "Permanently remove a running server from its cluster and stop it",
       usage: "[options]",
       help: "The server transfers leadership if it is the leader, leaves gossip and Raft, exits, and\n"
-        + "stays out until it is joined again. If its agent runs tasks too, the node is drained first.\n"
+        + "stays out until it is joined again. If its agent runs tasks too, the host is drained first.\n"
         + "It refuses if the remaining servers would lose quorum.\nNot in HashiCorp's Nomad CLI.",
       options: [
         Option(.force, help: "Leave even if the remaining servers would lose quorum, and stop tasks without a drain."),
@@ -27,7 +27,7 @@ enum LeaveCommand {
       }
       let agent = try client.get("/v1/agent/self", as: AgentView.self)
       guard agent.config.server.enabled else {
-        return call.fail("This agent is not a server. To retire a client, drain its node and stop its agent.")
+        return call.fail("This agent is not a server. To retire its host, drain that and stop its agent.")
       }
       let node = agent.stats.client?.nodeID
       if let node, !isForced {
@@ -47,8 +47,8 @@ enum LeaveCommand {
   }
 
   private static func drain(_ id: String, _ client: APIClient, _ call: Invocation) -> Int32 {
-    call.console.print("This host runs tasks too, so its node is drained first.")
-    return call.attempt("Error draining the node (-force stops its tasks without a drain)") {
+    call.console.print("This host runs tasks too, so it is drained first.")
+    return call.attempt("Error draining the host (-force stops its tasks without a drain)") {
       let path = "/v1/node/" + id.percentEncoded()
       let node = try client.get(path, as: NodeView.self)
       guard ImpactWarnings(client, call).confirm({ check throws(ClientError) in try check.warningsForDraining(node) })

@@ -7,7 +7,7 @@ import HTTP
 enum RegionsCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["operator", "regions"], synopsis: "Show the regions with their servers, leaders and nodes",
+      words: ["operator", "regions"], synopsis: "Show the regions with their servers, leaders and hosts",
       usage: "[options]",
       help: "Queries all regions known from gossip. Exits 1 if any has no leader or does not respond.\n"
         + "Age is the time since the answering server last heard from its leader.\nNot in HashiCorp's Nomad CLI.",

@@ -12,7 +12,7 @@ enum UsageCommands {
   ]
   private static let manner = """
     In a chart, each character is the peak of its time, and a dot is a time without samples.
-    Times without a zone are local. Nodes keep a week. Not in HashiCorp's Nomad CLI.
+    Times without a zone are local. Hosts keep a week. Not in HashiCorp's Nomad CLI.
     """
 
   static var job: Subcommand {
@@ -47,7 +47,7 @@ enum UsageCommands {
     ) { call in
       guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <node>") }
       guard let query = query(call), let client = call.client(),
-        case .found(let id) = NodeLookup.find(call.arguments[0], failure: "Error querying node", client, call)
+        case .found(let id) = NodeLookup.find(call.arguments[0], failure: "Error querying host", client, call)
       else { return 1 }
       return call.attempt("Error reading usage") {
         show(try read("/v1/usage/node/" + id.percentEncoded(), query, client), call)

@@ -39,7 +39,7 @@ struct VariableReader {
   }
 
   func restartCommand(in namespace: String) -> String {
-    let options = (namespace == "default" ? [] : ["-namespace=" + namespace]) + groupsWithSecrets.map { "-group=" + $0 }
-    return "nomad job restart -rolling \(options.joined(separator: " ")) \(job)".withoutControls()
+    let scope = namespace == "default" ? [] : ["-namespace=" + namespace]
+    return (["nomad restart"] + scope + [job] + groupsWithSecrets).joined(separator: " ").withoutControls()
   }
 }

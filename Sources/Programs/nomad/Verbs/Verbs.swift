@@ -19,7 +19,7 @@ enum Verbs {
       examples: [
         "status": "What needs attention, and all applications", "status shop": "One application with its instances",
         "status shop web": "Only the instances of its service web",
-      ], help: "It also takes the name or ID of a host, an instance or a deployment.", essentials: [.verbose, .json],
+      ], help: "It also takes the name or ID of a host, an instance or a release.", essentials: [.verbose, .json],
       options: any.ownOptions, leniency: .all, isNomads: true
     ) { subject, call in
       guard let service = subject.service else { return call.handOn(to: any, call.arguments) }
@@ -34,7 +34,7 @@ enum Verbs {
       examples: [
         "logs -f": "Follow the application in this folder", "logs -n 100 web": "The last lines of its service web",
         "logs -since 12h -grep panic shop": "Search the application shop",
-      ], help: "With the ID of an instance, or -job, this is 'nomad alloc logs'.",
+      ], help: "With the ID of an instance, or -job, it shows one stream of one task, as Nomad does.",
       essentials: [.f, .n, .since, .grep, .json], options: job.ownOptions,
       spellings: Spellings(
         renamed: ["follow": "f", "tf": "f", "ft": "f", "tail": "n", "lines": "n", "g": "grep", "s": "since"],
@@ -59,18 +59,18 @@ enum Verbs {
       examples: [
         "exec web sh": "A shell in the service web", "exec shop db psql": "The same from any folder",
         "exec -new web rake db:seed": "In a fresh copy of web, which is removed afterwards",
-      ], help: "Exits with the command's exit code. With the ID of an instance, or -job, this is 'nomad alloc exec'.",
-      essentials: [.new, .t], options: job.ownOptions,
+      ], help: "Exits with the command's exit code. It also takes the ID of an instance.",
+      essentials: [.new, .t, .json], options: job.ownOptions,
       spellings: Spellings(
         renamed: ["tty": "t", "T": "t=false", "no-tty": "t=false", "no-TTY": "t=false"],
         implied: ["it", "ti", "interactive", "reuse"], mixesOptions: false),
-      operands: .ofService, forInstance: AllocationExecCommand.make()
+      operands: .ofService, reportsOutcome: true, forInstance: AllocationExecCommand.make()
     ) { subject, call in
       let variable = call.flags.string(.e)
       if variable.dropFirst().contains("=") {
         return call.fail("-e is the escape character. To set a variable, put this before the command: env \(variable)")
       }
-      return call.handOn(to: job, [subject.application] + subject.words)
+      return call.handOn(to: job, without: [.json], [subject.application] + subject.words)
     }
   }
 
@@ -195,7 +195,7 @@ enum Verbs {
       name: "port-forward", synopsis: job.synopsis, usage: "[<application>] [<service>] [<local>:]<port>",
       examples: [
         "port-forward db 5432": "The database at 127.0.0.1:5432", "port-forward shop db 15432:5432": "At another port",
-      ], help: job.commandLine.help, essentials: [.task], options: job.ownOptions, operands: .ofService,
+      ], help: job.commandLine.help, essentials: [.task, .json], options: job.ownOptions, operands: .ofService,
       leniency: .typedNames
     ) { subject, call in call.handOn(to: job, [subject.application] + subject.words) }
   }
@@ -205,8 +205,8 @@ enum Verbs {
     return ApplicationVerb(
       name: "ui", synopsis: any.synopsis, usage: "[<application>]",
       examples: ["ui -authenticate": "Open the web UI, and sign in", "ui -show-url shop": "Print the link to shop"],
-      help: any.commandLine.help, essentials: [.authenticate, .showURL], options: any.ownOptions, leniency: .all,
-      isNomads: true
+      help: any.commandLine.help, essentials: [.authenticate, .showURL, .json], options: any.ownOptions,
+      leniency: .all, isNomads: true
     ) { subject, call in call.handOn(to: any, subject.service == nil ? call.arguments : [subject.application]) }
   }
 

@@ -131,7 +131,7 @@ struct VolumeChanges {
 
   /// Moves the dynamic volumes of all namespaces. Nothing moves if one of them is of a kind that cannot.
   func moveAll(from source: String, to node: String) throws(ClientError) {
-    guard source != node else { throw ClientError(text: "name another node than the one to drain") }
+    guard source != node else { throw ClientError(text: "name another host than the one to drain") }
     let volumes = try list(in: "*").volumes.filter { $0.kind == "dynamic" && $0.volume.nodeID == source }
     if let fixed = volumes.first(where: { $0.volume.pluginID != "mkdir" }) {
       throw ClientError(text: "\(fixed.label) is not of the plugin mkdir; move the others with 'nomad volume move'")

@@ -8,12 +8,12 @@ enum VolumeDataCommands {
   static var all: [Subcommand] {
     [
       command(
-        "move", "Move volumes to another node", "<volume>... <node>", 2...Int.max, "Error moving volume",
-        help: "Copies the volumes while their tasks run, stops them, copies the rest, and starts them on the node.\n"
+        "move", "Move volumes to another host", "<volume>... <node>", 2...Int.max, "Error moving volume",
+        help: "Copies the volumes while their tasks run, stops them, copies the rest, and starts them on the host.\n"
           + "Their jobs' other volumes on the same host go along. All switch, or none.\n"
           + "The former copy is kept. After an interruption, repeat the command.\n"
-          + "The move goes on after Ctrl-C. To cancel it, move the volume to the node that it is on.",
-        options: [only, Option(.force, help: "Do not wait for a release. Use a copy that the node has already.")],
+          + "The move goes on after Ctrl-C. To cancel it, move the volume to the host that it is on.",
+        options: [only, Option(.force, help: "Do not wait for a release. Use a copy that the host has already.")],
         run: move),
       command(
         "restore", "Restore a volume from a backup", "<volume>...", 1...Int.max, "Error restoring volume",
@@ -22,7 +22,7 @@ enum VolumeDataCommands {
           + "Switch a lost host off first. Ends with 2 if a migration has yet to run again.",
         options: [
           Option(.snapshot, .string, "<id>", "The snapshot to restore. Default: the newest"),
-          Option(.node, .string, "<node>", "Restore to this node. Default: the volume's own"),
+          Option(.node, .string, "<node>", "Restore to this host. Default: the volume's own"),
           Option(.name, .string, "<name>", "Restore into a new volume, and leave the original alone."),
           only,
           Option(.steps, help: "Run the migrations again that have run since the snapshot."),
@@ -76,7 +76,7 @@ enum VolumeDataCommands {
       command(
         "backup include", "Add a volume to the schedule", "<volume>", 1...1, "Error including volume",
         help: "Adds a static volume to the schedule, or one that was excluded.",
-        options: [Option(.node, .string, "<node>", "The node whose configuration has the static volume.")], run: include
+        options: [Option(.node, .string, "<node>", "The host whose configuration has the static volume.")], run: include
       ),
     ]
   }

@@ -119,11 +119,11 @@ struct VolumeRestore {
       reply = try client.json(client.put("/v1/job/\(job.id.percentEncoded())/revert", [], body)).as(WriteReplyView.self)
     } else {
       let scope = job.namespace == "default" ? "" : "-namespace \(job.namespace.shellQuoted) "
-      let groups = steps.map { "-group \($0.shellQuoted) " }.joined()
-      let rollback = release.map { " Or go back with 'nomad job revert \(scope)\(job.id.shellQuoted) \($0.version)'." }
+      let groups = steps.map { " " + $0.shellQuoted }.joined()
+      let rollback = release.map { " Or go back with 'nomad rollback \(scope)\(job.id.shellQuoted) \($0.version)'." }
       call.console.error(
         ("\(job.id) may fail until that has run again. The next 'nomad deploy' does so, as does "
-          + "'nomad job restart -rolling \(scope)\(groups)\(job.id.shellQuoted)'."
+          + "'nomad restart \(scope)\(job.id.shellQuoted)\(groups)'."
           + (rollback ?? (back ? " The snapshot's release is no longer kept." : ""))).withoutControls())
       return 2
     }

@@ -87,7 +87,7 @@ extension PlacementFailure.Reason: CustomStringConvertible {
     case .lost(let node): return "the host \(node) meets its constraints, but is down or disconnected"
     case .allDown: return "no host is up"
     case .tooLarge(let allocations):
-      return "the records of \(allocations) more allocations would exceed \(PlacementBudget.megabytesMax) MB; "
+      return "the records of \(allocations) more instances would exceed \(PlacementBudget.megabytesMax) MB; "
         + "lower count or canary, or shorten the job's names and constraints"
     case .tooSlow:
       return "comparing the job with all hosts takes too much work; have fewer groups that do not fit, and fewer or "
@@ -118,7 +118,7 @@ extension PlacementFailure.Reason: CustomStringConvertible {
     case .device(let name):
       let isUSB = name.split(separator: "/").prefix(2).contains("usb")
       return "needs the device \"\(name)\", \(nearest) has too few that are healthy and meet its constraints; see "
-        + "'nomad node status'" + (isUSB ? ". A client offers only what its plugin \"usb\" allows" : "")
+        + "'nomad node status'" + (isUSB ? ". A host offers only what its plugin \"usb\" allows" : "")
     case .networkMode(let mode): return "needs a network of mode \"\(mode)\", \(nearest) offers none"
     case .hostNetwork(let name, let port):
       return "port \"\(port)\" needs the host network \"\(name)\", \(nearest) does not have it"
@@ -129,7 +129,7 @@ extension PlacementFailure.Reason: CustomStringConvertible {
     case .storage(let id, let problem): return "needs the CSI volume \"\(id)\", \(problem.explanation(on: nearest))"
     case .distinctHosts: return "needs distinct hosts, and every suitable host already has an instance"
     case .distinctProperty(let name, let value, let allocations):
-      return "needs distinct values of \(name), and \(allocations) allocations run where it is \"\(value)\""
+      return "needs distinct values of \(name), and \(allocations) instances run where it is \"\(value)\""
     case .missingProperty(let name): return "needs distinct values of \(name), and \(nearest) does not have it"
     case .shortage(let shortage): return text(shortage, nearest)
     }
@@ -158,7 +158,7 @@ extension PlacementFailure.Reason: CustomStringConvertible {
 
   private static func text(_ shortage: ExhaustedResource, _ nearest: String) -> String {
     switch shortage {
-    case .allocations: return "\(nearest) has reached its allocation limit"
+    case .allocations: return "\(nearest) has reached its instance limit"
     case .cores: return "needs more dedicated cores than are left on \(nearest)"
     case .devices: return "needs more devices than are free on \(nearest)"
     case .bandwidth: return "needs more bandwidth than \(nearest) has left"

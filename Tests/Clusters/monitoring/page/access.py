@@ -86,7 +86,7 @@ def narrow(browser, server, folder):
     browser.has("tbody tr", 2)
     browser.sees("web", "pinned", scope="tbody tr:first-child")
     looks.show(browser, "namespace", folder)
-    browser.act("Stop 2 jobs", "nomad job stop -namespace=shop typed && nomad job stop -namespace=shop web")
+    browser.act("Stop 2 jobs", "nomad stop -namespace=shop typed && nomad stop -namespace=shop web")
     expect([job["ID"] for job in server.ask("jobs?namespace=*") if not job["Stop"]], ["secret"])
 
 
@@ -191,7 +191,7 @@ def operator(browser, cluster, folder):
     browser.sees("Overview", scope="h1")
     has_shell(browser, server, "default")
     browser.go("jobs/web@default")
-    browser.act("Stop", "nomad job stop web")
+    browser.act("Stop", "nomad stop web")
     browser.driver.get("about:blank")
     server.kill()
 

@@ -155,7 +155,7 @@ def versions(browser, cluster, folder):
     first = cluster.first
     browser.click("Releases")
     browser.sees("MemoryMB: 768 → 1024")
-    browser.act("Revert", "nomad job revert api 0")
+    browser.act("Revert", "nomad rollback api 0")
     browser.sees("MemoryMB: 1024 → 768")
     browser.click("Overview", "main")
     identifier = wait("v2", lambda: (found := first.ask("job/api/deployment"))["JobVersion"] == 2 and found["ID"][:8])
@@ -186,11 +186,11 @@ def logs(browser, cluster, folder):
     browser.sees("a new line", scope=".log")
     # On a new connection the sources arrive as blocks, in any order.
     browser.choose("Instances", "With earlier attempts")
-    browser.sees("nomad job logs -f -all web", "a new line", "slow query")
+    browser.sees("nomad logs -f -all web", "a new line", "slow query")
     times = browser.script("return [...document.querySelectorAll('.line .time')].map(each => each.title)")
     expect((times, "-" in times), (sorted(times), False))
     browser.choose("Instances", "Current")
-    browser.sees("nomad job logs -f web")
+    browser.sees("nomad logs -f web")
     browser.fill("Filter lines", "/CART")
     browser.has(".line", 3)
     browser.click("Regex")
@@ -225,7 +225,7 @@ def job_actions(browser, cluster, folder):
     browser.go("jobs/web@default")
     browser.click("Scale")
     browser.fill("Instances", "2")
-    browser.confirm("nomad job scale web app 2")
+    browser.confirm("nomad scale web app=2")
     browser.sees("2 of 2 running")
 
     def is_deployed():
@@ -236,7 +236,7 @@ def job_actions(browser, cluster, folder):
     before = {each["ID"] for each in running(first, "web")}
     browser.click("Restart")
     browser.sees("Group app waits for no check", scope="dialog")
-    browser.confirm("nomad job restart -rolling web")
+    browser.confirm("nomad restart web")
     wait("the restart", lambda: len({each["ID"] for each in running(first, "web")} - before) == 2 and is_deployed())
     browser.click("Restart")
     browser.click("Restart in place, with the same files", "dialog")
@@ -245,7 +245,7 @@ def job_actions(browser, cluster, folder):
     tasks = [each["TaskStates"]["main"] for each in sorted(running(first, "web"), key=lambda each: each["Name"])]
     expect([task["Restarts"] for task in tasks], [1, 1])
     expect(tasks[0]["StartedAt"] < tasks[1]["LastRestart"], True)
-    browser.act("Stop", "nomad job stop web")
+    browser.act("Stop", "nomad stop web")
     browser.sees("Stopped", scope=".heading")
     browser.act("Start", "nomad job start web")
     browser.sees("2 of 2 running")
@@ -418,7 +418,7 @@ def hostile(browser, cluster, folder):
         browser.audit()
 
     browser.go("jobs/web@default/logs?type=address=https://example.com")
-    browser.sees("nomad job logs -f web")
+    browser.sees("nomad logs -f web")
     browser.look("light", 390, 844)
     browser.go("")
     check(name, "Task __proto__ exits")
@@ -433,8 +433,8 @@ def hostile(browser, cluster, folder):
     check("<script>alert(2)</script>")
     browser.click(name, ".trail")
     quoted = "'" + name.replace("'", "'\\''") + "'"
-    browser.act("Stop", f"nomad job stop {quoted}")
-    browser.act("Purge", f"nomad job stop -purge {quoted}")
+    browser.act("Stop", f"nomad stop {quoted}")
+    browser.act("Purge", f"nomad stop -purge {quoted}")
     browser.misses(name, "main")
     browser.go("variables/var/..%2Fsystem%2Fgc@default")
     browser.sees("cannot ask for")
@@ -526,7 +526,7 @@ def outages(browser, cluster, folder):
         server.start()
     browser.sees("Live")
     browser.misses("Out of date")
-    browser.act("Stop", "nomad job stop web")
+    browser.act("Stop", "nomad stop web")
     browser.sees("Stopped", scope=".heading")
     expect(browser.script("return window.isSameDocument"), True)
     return "ERR_CONNECTION|WebSocket|status of 500"

@@ -42,7 +42,7 @@ def names(browser, cluster, folder):
     expect_in(nomad(cluster, "node meta read -node-id cedar"), "All Meta")
     expect_in(nomad(cluster, "alloc logs web", status=1), "matched 2 allocations", "web.app[0]", "web.app[1]")
     wait("its output", lambda: "listening" in nomad(cluster, "alloc logs web.app[1]"))
-    expect_in(nomad(cluster, "node status brich", status=1), "No node has this name")
+    expect_in(nomad(cluster, "node status brich", status=1), "No host has this name")
 
 
 def drain_says(browser, cluster, sentence):
@@ -116,7 +116,7 @@ def going_back(browser, cluster, folder):
     browser.sees("keep serving until you promote them", scope="dialog")
     looks.show(browser, "revert", folder)
     browser.click("Skip the canaries")
-    browser.confirm("nomad job revert -skip-canary web 0")
+    browser.confirm("nomad rollback -skip-canary web 0")
     deployed(ash, 2)
     nomad(cluster, "job revert -detach -skip-canary web 1")
     deployed(ash, 3)

@@ -230,7 +230,7 @@ def dns_challenge(site):
     site.await_state("one", "failed", "Check its credentials")
     logs = "".join(file.read_text() for file in site.folder(site.issuer()).glob("alloc/logs/*.0"))
     expect("mistaken" in logs + site.ash.run("nomad ingress status", 2), False)
-    details = "nomad alloc exec -namespace ingress -task lego -job certificates cat /secrets/failure.log"
+    details = "nomad exec -namespace ingress -task lego -job certificates cat /secrets/failure.log"
     expect_in(site.ash.run(details), "mistaken")
     # The failed order has registered an account, which lego must forget when the key is replaced.
     site.store("account", key=sandbox.shell("openssl ecparam -name prime256v1 -genkey -noout"))

@@ -28,7 +28,7 @@ def a_full_range_is_named_and_the_token_stays_valid(server):
     last, late = routed("last", "late")
     last.join(server.token("client"))
     token = server.token("client")
-    expect_in(late.run(f"nomadd join {token}", 1), "is full: it has room for 3 nodes", "--private-network")
+    expect_in(late.run(f"nomadd join {token}", 1), "is full: it has room for 3 hosts", "--private-network")
     last.kill()
     eventually(lambda: late.join(token), 120, 3)
     expect(sorted(node["Name"] for node in server.api("/v1/nodes")), ["first", "late", "second"])

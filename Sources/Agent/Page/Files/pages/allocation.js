@@ -64,7 +64,7 @@ function summary(allocation) {
     Object.entries(TaskStates ?? {}).map(
       ([name, task]) => taskView(allocation, name, task, usage?.Tasks?.[name]?.ResourceUsage)),
     !TaskStates && empty('No task has begun', h('p', 'The host has not reported on this instance yet.')),
-    command(actions.nomad({Namespace}, 'alloc status', short(ID))),
+    command(actions.nomad({Namespace}, 'status', short(ID))),
   ];
 }
 

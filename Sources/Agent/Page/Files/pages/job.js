@@ -147,7 +147,7 @@ function summary(job) {
     trafficSection(jobRow(job)),
     section(isCompose(job) ? 'Services' : 'Groups', null, groupTable(job)),
     isParent(job) ? section('Latest runs', null, runTable(job)) : instances(job),
-    command(actions.nomad(job, 'job status', actions.operand(job.ID))),
+    command(actions.nomad(job, 'status', actions.operand(job.ID))),
   ];
 }
 

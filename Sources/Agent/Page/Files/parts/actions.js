@@ -10,7 +10,7 @@ import {hasCanaries, ofDraining, ofForcing, ofForgetting, ofRestarting, ofRestar
 import {restartInTurn} from './restart.js';
 import {checkbox, field} from './widgets.js';
 
-/** A CLI command for a namespaced object: `nomad(job, 'job stop', '-purge', operand(job.ID))`. */
+/** A CLI command for a namespaced object: `nomad(job, 'stop', '-purge', operand(job.ID))`. */
 export const nomad = (thing, verb, ...words) => commandLine('nomad', verb.split(' '),
   thing.Namespace && thing.Namespace !== 'default' && `-namespace=${thing.Namespace}`, ...words);
 
@@ -33,7 +33,7 @@ export const stopJob = job => ({
   needs: submit(job, 'deregister-job'),
   effect: () => `All its instances are stopped. ${KEPT}`,
   warnings: () => ofStopping(job),
-  command: () => nomad(job, 'job stop', operand(job.ID)),
+  command: () => nomad(job, 'stop', operand(job.ID)),
   run: () => remove(jobPath(job)),
 });
 
@@ -60,9 +60,9 @@ export const startJobs = jobs => forAll(jobs, startJob, 'These run again as they
 export const purgeJob = job => ({
   label: 'Purge', title: `Purge ${job.ID}`, done: `${job.ID} is gone.`, tone: 'danger', needs: submit(job, 'purge-job'),
   effect: () => 'The job is forgotten, with all its versions. This cannot be undone. Its volumes and variables ' +
-    "stay; 'nomad job remove' offers to delete them too.",
+    "stay; 'nomad remove' offers to delete them too.",
   warnings: () => ofStopping(job),
-  command: () => nomad(job, 'job stop', '-purge', operand(job.ID)),
+  command: () => nomad(job, 'stop', '-purge', operand(job.ID)),
   run: () => remove(jobPath(job, '', {purge: true})).then(() => go(link('jobs'))),
 });
 
@@ -90,8 +90,9 @@ export const restartJob = job => ({
   fields: values => h('.stack', checkbox('Restart in place, with the same files', values, 'isInPlace'),
     values.isInPlace &&
       field('Instances at a time', values, 'batch', {type: 'number', min: 1, max: 100, required: true})),
-  command: ({batch, isInPlace}) =>
-    nomad(job, 'job restart', isInPlace ? batch > 1 && `-batch-size=${batch}` : '-rolling', operand(job.ID)),
+  command: ({batch, isInPlace}) => isInPlace
+    ? nomad(job, 'job restart', batch > 1 && `-batch-size=${batch}`, operand(job.ID))
+    : nomad(job, 'restart', operand(job.ID)),
   run: ({batch, isInPlace}) => isInPlace ? restartInTurn(job, Number(batch)) : post(jobPath(job, '/rolling-restart')),
 });
 
@@ -104,7 +105,7 @@ export const scaleGroup = (job, group) => ({
   warnings: ({count}) => ofScaling(group, Number(count)),
   fields: values => field('Instances', values, 'count',
     {type: 'number', min: group.Scaling?.Min ?? 0, max: group.Scaling?.Max, required: true, autofocus: true}),
-  command: ({count}) => nomad(job, 'job scale', operand(job.ID), group.Name, count),
+  command: ({count}) => nomad(job, 'scale', operand(job.ID), `${group.Name}=${count}`),
   run: ({count}) => post(jobPath(job, '/scale'), {Count: Number(count), Target: {Group: group.Name}}),
 });
 
@@ -127,7 +128,7 @@ export const revertJob = (job, version) => ({
   warnings: ({skips}) => ofReverting(job, version, skips),
   fields: values => hasCanaries(versionsOf(job).data?.Versions.find(each => each.Version === version)) &&
     has(submit(job, 'register-job')) && checkbox('Skip the canaries', values, 'skips'),
-  command: ({skips}) => nomad(job, 'job revert', skips && '-skip-canary', operand(job.ID), version),
+  command: ({skips}) => nomad(job, 'rollback', skips && '-skip-canary', operand(job.ID), version),
   run: ({skips}) => skips ? revertWithoutCanaries(job, version)
     : post(jobPath(job, '/revert'), {JobID: job.ID, JobVersion: version}),
 });

@@ -297,8 +297,8 @@ export function logView(job, {tasks, allocation, controls, family = job}) {
       ], log.omitted > 0 && `; ${plural(log.omitted, 'more task')} not followed`,
       view.frozen &&
         `; paused, ${number(log.count - 1 - view.frozen.reduce((last, {key}) => Math.max(last, key), -1))} new`),
-      command(allocation && !found ? nomad(job, 'alloc logs', '-f', type && `-${type}`, short(allocation), task)
-        : nomad(job, 'job logs', !grep && '-f', ...selection(grep), allocation && `-alloc=${short(allocation)}`,
+      command(allocation && !found ? nomad(job, 'logs', '-f', type && `-${type}`, short(allocation), task)
+        : nomad(job, 'logs', !grep && '-f', ...selection(grep), allocation && `-alloc=${short(allocation)}`,
           !grep && found && '-all', operand((grep ? family : job).ID)))));
 }
 
@@ -318,6 +318,6 @@ export function pastLogs(job, {since, until: end}) {
       button(() => setParameters({logs_until: ''}), 'Show later lines')),
     box(job, view, found.lines, {matcher, found, none: nothingFound(found, grep)}),
     h('.toolbar', quiet(searchSummary(found, found.lines, grep)),
-      command(nomad(job, 'job logs', ...selection(grep), `-since=${timeText(since)}`, `-until=${timeText(until)}`,
+      command(nomad(job, 'logs', ...selection(grep), `-since=${timeText(since)}`, `-until=${timeText(until)}`,
         operand(job.ID))))));
 }

@@ -91,7 +91,7 @@ export function shellView(allocation) {
   const task = view.task = parameter('task') || view.task || tasks[0];
   const reason = !view.hasBegun && (task ? hindrance(allocation, task) : 'No task is running.');
   if (reason) return empty('No shell', h('p', reason));
-  const same = command(nomad(allocation, 'alloc exec', '-task', task, short(allocation.ID), '/bin/sh'));
+  const same = command(nomad(allocation, 'exec', '-task', task, short(allocation.ID), '/bin/sh'));
   const xterm = library('xterm');
   if (xterm === undefined) return h('p.loading', 'Loading…');
   if (xterm === null) {

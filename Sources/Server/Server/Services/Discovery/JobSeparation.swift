@@ -126,7 +126,7 @@ struct JobSeparation {
       case _ where key.hasVariable: add("the key \(key.quoted)", "write it out", Set(NetworkPrivilege.allCases))
       case "network_mode" where !isSeparated(mode: value): add(key, "remove it")
       case "ipv4_address", "ipv6_address": add(key, "remove it", [.jobs])
-      case "logging" where !isLocal(logging: value): add(key, "remove it, and use 'nomad job logs'")
+      case "logging" where !isLocal(logging: value): add(key, "remove it, and use 'nomad logs'")
       case "privileged": add(key, "remove it", [.root])
       // An archive names its images itself.
       case "load": add(key, "use 'nomad image push'", [.root])

@@ -49,7 +49,7 @@ enum LogSearches {
     search.job.namespace = namespace
     search.bytesMax = LogSearch().bytesMax
     guard namespace != "*" else { throw .invalid("logs are searched in one namespace at a time; name it") }
-    guard !search.job.id.isEmpty || !search.allocation.isEmpty else { throw .invalid("name a job or an allocation") }
+    guard !search.job.id.isEmpty || !search.allocation.isEmpty else { throw .invalid("name a job or an instance") }
     guard
       [search.job.id, search.group, search.task, search.allocation, asked.token].allSatisfy({ $0.utf8.count < 2048 })
     else { throw .invalid("a name or the next_token is too long") }
@@ -90,7 +90,7 @@ enum LogSearches {
     var all = survey.omissions
     for index in all.indices {
       switch all[index].cause {
-      case .unsupported: all[index].text += " 'nomad alloc logs' reads the logs of its present instances."
+      case .unsupported: all[index].text += " 'nomad logs' without options shows its present instances."
       case .down, .silent: all[index].text += " Search again when it is back."
       case .failed, .expired, .limit: break
       }

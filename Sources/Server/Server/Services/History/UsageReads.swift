@@ -18,7 +18,7 @@ enum UsageReads {
   static func node(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let query = StateQuery(request, core)
     guard let node = try? NodeID(query.decoded(as: UsageRequest.self).nodeID), query.state.node(node) != nil else {
-      throw RequestError.coded(404, "node not found; give its whole ID")
+      throw RequestError.coded(404, "host not found; give its whole ID")
     }
     try report(of: JobKey(id: ""), on: [node], first: [], query, for: request.caller, &core, &effects)
   }

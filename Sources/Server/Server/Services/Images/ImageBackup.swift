@@ -74,7 +74,7 @@ struct ImageBackup: Sendable {
     var next = self
     guard let node = next.holders.popFirst() else {
       let image = blob.image.reference
-      next.failure = "no running node has all of the image \(image.name); run '\(image.pushCommand)', or stop its job"
+      next.failure = "no running host has all of the image \(image.name); run '\(image.pushCommand)', or stop its job"
       return next.proceed(with: wanted.dropFirst(), &server, &effects)
     }
     work(&server.core) {

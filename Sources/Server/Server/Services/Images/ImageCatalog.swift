@@ -132,7 +132,7 @@ struct ImageCatalog {
     guard let name = ImageReference.canonical(written) else {
       if written.contains("$"), images.contains(where: { $0.name.hasPrefix(written.prefix { $0 != "$" }) }) {
         warnings.append(
-          "Task \(task.name.quoted) gets no pushed image, because only the node completes its image's name; use var.*")
+          "Task \(task.name.quoted) gets no pushed image, because only the host completes its image's name; use var.*")
       }
       return nil
     }

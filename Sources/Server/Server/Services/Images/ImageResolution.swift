@@ -42,7 +42,7 @@ enum ImageResolution {
       case .success(let progress): server.core.respond(caller, &effects, with: progress)
       case .failure where nodes.count > 1: ask(nodes.dropFirst(), fetch, for: caller, &server.core, &effects)
       case .failure(let failure):
-        let text = "no node could ask the registry (\(failure.text)); see 'nomad node status'"
+        let text = "no host could ask the registry (\(failure.text)); see 'nomad node status'"
         server.core.fail(caller, RequestError.coded(503, text).text, &effects)
       }
     }

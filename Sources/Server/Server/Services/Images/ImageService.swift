@@ -68,11 +68,11 @@ struct ImageService: Service {
     }
     let architectures = holders.refresh(from: state)
     guard let usual = architectures.min(), !holders.nodes.isEmpty else {
-      throw RequestError.invalid("images are kept on nomadd's clients, and none is ready; see 'nomad node status'")
+      throw RequestError.invalid("images are kept on hosts that run tasks, and none is ready; see 'nomad node status'")
     }
     guard architectures.contains(image.architecture) else {
       throw RequestError.invalid(
-        "it is built for \(image.architecture), which no node has; build it with --platform linux/\(usual)")
+        "it is built for \(image.architecture), which no host has; build it with --platform linux/\(usual)")
     }
     let catalog = ImageCatalog(state, image.namespace)
     let stored = catalog.images.first { $0.reference == image.reference }

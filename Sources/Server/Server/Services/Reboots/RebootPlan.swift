@@ -20,7 +20,7 @@ struct RebootPlan: Sendable {
     _ request: RebootRequest, after last: RebootRun?, _ servers: RebootServers, _ state: StateStore, newID: String,
     at now: WallTime
   ) throws {
-    guard request.isForAll == request.nodeID.isEmpty else { throw RequestError.invalid("name one node, or all") }
+    guard request.isForAll == request.nodeID.isEmpty else { throw RequestError.invalid("name one host, or all") }
     guard request.timeout >= .zero, request.timeout <= .hours(24) else {
       throw RequestError.invalid("the timeout must be between 0 and 24h")
     }
@@ -39,7 +39,7 @@ struct RebootPlan: Sendable {
     run.earlier = last?.earlier.filter { now < $0.endedAt + Self.memory } ?? []
     var nodes: [Node] = []
     state.forEachNode { if request.isForAll || "\($0.id)" == request.nodeID { nodes.append($0) } }
-    guard !nodes.isEmpty else { throw RequestError.invalid("there is no such node") }
+    guard !nodes.isEmpty else { throw RequestError.invalid("there is no such host") }
     func rank(_ node: Node) -> Int { servers.on(node).contains(where: \.isLeader) ? 1 : 0 }
     for node in nodes.sorted(by: { (rank($0), $0.name, $0.id) < (rank($1), $1.name, $1.id) }) {
       try add(node, request, servers)

@@ -85,7 +85,7 @@ struct RebootStep {
 
   private mutating func beginTurn(_ turn: Int, at now: WallTime) {
     let name = run.hosts[turn].name
-    guard let node = node(turn) else { return stop("\(name) is no longer a node of the cluster") }
+    guard let node = node(turn) else { return stop("\(name) is no longer a host of the cluster") }
     if let reason = RebootPlan.inability(of: node).map({ "\(name) \($0)" }) ?? servers.obstacle(toRebooting: node) {
       return wait("Waiting, because \(reason)", orStop: reason)
     }
@@ -104,7 +104,7 @@ struct RebootStep {
 
   private mutating func continueTurn(_ turn: Int) {
     let host = run.hosts[turn]
-    guard let node = node(turn) else { return stop("\(host.name) is no longer a node of the cluster") }
+    guard let node = node(turn) else { return stop("\(host.name) is no longer a host of the cluster") }
     if host.phase == .returning { return awaitHealth(of: node, turn) }
     if node.bootID != host.bootID, !node.bootID.isEmpty {
       run.hosts[turn].phase = .returning
@@ -168,7 +168,7 @@ struct RebootStep {
     let host = run.hosts[turn]
     let missing: String? =
       if node.status != Node.ready || node.isDraining || Self.eligibility(for: run, in: state) != nil {
-        "the node"
+        "the host"
       } else if let name = host.voters.first(where: { name in
         !servers.all.contains { $0.name == name && $0.isVoter && $0.isHealthy }
       }) {

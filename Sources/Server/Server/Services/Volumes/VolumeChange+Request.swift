@@ -36,7 +36,7 @@ extension VolumeChange {
     }.map(\.id)
     // A move is asked for each node and namespace in turn, with all names each time.
     guard isMove || (companions.count == words.count && name.isEmpty) else {
-      throw RequestError.invalid("only volumes of one node are restored together, and not under a new name")
+      throw RequestError.invalid("only volumes of one host are restored together, and not under a new name")
     }
     guard companions.count < Self.volumesMax else {
       throw RequestError.invalid("at most \(Self.volumesMax) volumes switch together; name fewer")

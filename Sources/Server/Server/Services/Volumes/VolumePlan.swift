@@ -168,7 +168,7 @@ struct VolumePlan {
   static func workingNode(_ id: String, _ state: StateStore) throws(RequestError) -> Node {
     guard let node = (try? NodeID(id)).flatMap(state.node), node.status == Node.ready else {
       throw .invalid(
-        "the node \(String(id.prefix(8)).quoted) is not ready; start its agent, or if it is lost, use "
+        "the host \(String(id.prefix(8)).quoted) is not ready; start its agent, or if it is lost, use "
           + "'nomad volume restore -node' with another")
     }
     guard node.attribute(NodeAttribute.nomaddMarker.name) == NodeAttribute.nomaddMarker.value else {
@@ -295,7 +295,7 @@ struct VolumePlan {
     let name = volume.config.name
     let holders = state.hostVolumes(on: node.id).filter { $0.config.name == name }.map(\.config.id)
     guard (holders + [node.offeredVolumes[name]?.id ?? volume.config.id]).allSatisfy({ $0 == volume.config.id }) else {
-      throw .invalid("\(node.name) has another volume named \(name); delete that, or choose another node")
+      throw .invalid("\(node.name) has another volume named \(name); delete that, or choose another host")
     }
   }
 
@@ -354,7 +354,7 @@ struct VolumePlan {
         throw .invalid("a batch job is using the volume; wait for its end, or stop it")
       }
       if hasNamesake, type != .system, !user.requests(forVolume: volume.name).allSatisfy(\.isSticky) {
-        throw .invalid("its job could start on another node's volume named \(volume.name); set sticky = true there")
+        throw .invalid("its job could start on another host's volume named \(volume.name); set sticky = true there")
       }
     }
   }
@@ -376,7 +376,7 @@ struct VolumePlan {
       guard let job = state.job(user.jobKey),
         let reason = trial.replace(user, of: job, claims: state.volumeClaims(of: job.key))?.reason
       else { continue }
-      let remedy = "choose another node, or change or stop the job"
+      let remedy = "choose another host, or change or stop the job"
       switch reason {
       case .filterReason(.hostVolume(let name), _) where profile.hostVolumes[name] == nil:
         throw .invalid(
