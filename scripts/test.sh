@@ -60,5 +60,7 @@ wait
 passed=$(cat "$logs"/*.log | grep -v '^✔ Test run' | grep -c '^✔ Test ' || true)
 failed=$(cat "$logs"/*.log | grep -v '^✘ Test run' | grep -c '^✘ Test .* failed after' || true)
 suites_failed=$(find "$logs" -name '*.failed' | wc -l)
+# A reader may see only the end of this output.
+grep -h -m 3 '^✘ Test .* recorded an issue' "$logs"/*.log | cut -c 1-300 || true
 echo "$passed passed, $((failed > suites_failed ? failed : suites_failed)) failed"
 ((passed > 0 && suites_failed == 0))

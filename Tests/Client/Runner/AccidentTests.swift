@@ -44,7 +44,7 @@ import Workload
   func `another supervisor takes over the output of one that was killed`(isAgentDown: Bool) throws {
     let host = try RunnerHost()
     defer { host.end() }
-    let task = RunnerHost.task("t", Self.gate + "seq 1 50000")
+    let task = RunnerHost.task("t", Self.gate + "seq 1 50000; until [ -e local/end ]; do sleep 0.02; done")
     let (_, supervisor) = try start(task, on: host)
     if isAgentDown { host.runner?.close() }
     kill(supervisor, SIGKILL)
@@ -54,8 +54,12 @@ import Workload
       host.perform(.recover(task))
     }
     writeFile(host.path("t/local/go"), with: [])
+    // A task that ends while the new supervisor catches up gets a note that output may be missing.
+    #expect(host.wait { host.text("alloc/logs/t.stdout.0").hasSuffix("\n50000\n") })
+    writeFile(host.path("t/local/end"), with: [])
     #expect(host.wait { host.exit != nil })
-    #expect(host.text("alloc/logs/t.stdout.0") == lines(1...50000))
+    let isWhole = host.text("alloc/logs/t.stdout.0") == lines(1...50000)
+    #expect(isWhole)
   }
 
   @Test func `an exit code is kept when no new file can be made`() throws {

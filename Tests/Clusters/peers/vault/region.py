@@ -81,6 +81,8 @@ class Region(Cluster):
           }}"""})
 
     def run(self, name, blocks, script="true", **options):
+        # The log of a task that Nomad 1.11.3 had restarted was once seen to lack the new output.
+        script = "exec >>../alloc/printed\n" + script
         self.server.ask("jobs", {"Job": self.parse(name, blocks, script, **options)})
         return Task(self, name)
 
@@ -113,18 +115,15 @@ class Task:
     def await_output(self, condition=bool):
         """Returns what the task has printed, once that satisfies the condition."""
         def read():
-            log = self.folder / "alloc/logs/t.stdout.0"
+            log = self.folder / "alloc/printed"
             if not condition(text := log.read_text() if log.exists() else ""):
                 raise Failure(f"{self.job} has printed {text!r}, and has the events {self.events!r}")
             return text
         return eventually(read, 60)
 
     def lines(self, count):
-        """The task's own lines, without the note that a killed supervisor causes."""
-        def own(text):
-            return [line for line in text.split("\n")[:-1] if not line.startswith("[nomadd: output may be missing")]
-
-        return own(self.await_output(lambda text: len(own(text)) >= count))
+        """The task's whole lines, once there are at least this many."""
+        return self.await_output(lambda text: text.count("\n") >= count).split("\n")[:-1]
 
     def read(self, path):
         return (self.folder / "t" / path).read_text()
