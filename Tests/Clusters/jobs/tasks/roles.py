@@ -16,7 +16,8 @@ VOLUME = pathlib.Path("/var/lib/nomadd/host_volumes/data")
 
 def rights():
     """The agent's user, whether it has capabilities, and whether its system calls are filtered."""
-    [agent] = [number for number, command in sandbox.processes().items() if command.startswith("/usr/bin/nomadd --")]
+    # A child has the agent's command line until it runs its own program.
+    agent = min(number for number, command in sandbox.processes().items() if command.startswith("/usr/bin/nomadd --"))
     status = dict(re.findall(r"(\w+):\s+(\w+)", pathlib.Path(f"/proc/{agent}/status").read_text()))
     return pwd.getpwuid(int(status["Uid"])).pw_name, int(status["CapEff"], 16) != 0, status["Seccomp"] == "2"
 

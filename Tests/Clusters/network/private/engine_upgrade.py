@@ -28,7 +28,8 @@ def all_reach_all(site):
 @STEPS.add
 def traffic_flows_again_after_the_upgrade(site):
     host = site.hosts[1]
-    host.run("systemctl stop docker; umount --lazy /usr/sbin/dockerd /usr/sbin/docker-proxy; systemctl start docker")
+    # The programs change first, as in a package's upgrade: a stopped Docker is started again by the agent's next call.
+    host.run("umount --lazy /usr/sbin/dockerd /usr/sbin/docker-proxy; systemctl restart docker")
     expect(version(host), "28")
     site.check()
 
