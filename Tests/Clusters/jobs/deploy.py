@@ -2,6 +2,7 @@
 
 The everyday ones are in guides/releasing.py.
 """
+import json
 import re
 
 from harness import eventually, expect, expect_in, marks, sandbox
@@ -351,6 +352,19 @@ def a_build_gets_its_secrets_and_its_base(site):
     seen = site.host.ask("nomad job exec built app cat /seen")
     expect(seen.strip(), "hunter2-n tcp://hunter2:1 hunter2 'l'shared")
     expect(sorted(group["Name"] for group in site.host.api("/v1/job/built")["TaskGroups"]), ["app", "base"])
+
+
+@RARER.add
+def a_script_gets_only_json_and_replaces_no_other_application(site):
+    site.run("""mkdir ../api && cp -a root Dockerfile ../api && cd ../api
+        echo 'services: {srv: {build: ., command: httpd -f, stop_signal: SIGKILL}}' >compose.yaml""")
+    for edition, is_changed in (("one", True), ("two", True), ("two", False)):
+        site.run(f"echo {edition} >../api/root/edition")
+        plan = json.loads(site.run("nomad deploy -json ../api 2>../log || ! cat ../log"))
+        expect((plan["Changed"], len(plan["Builds"])), (is_changed, 1))
+    other = "cp -a ../api ../news; cd ../news; sed -i s/srv/app/ compose.yaml; nomad deploy -name api"
+    expect_in(site.run(other, 1), "seems to be another application")
+    site.run("nomad remove -yes api")
 
 
 @RARER.add

@@ -61,6 +61,8 @@ struct Application {
   private(set) var isCompose = false
   /// Whether what runs comes from this checkout's repository; nil if that is unknown.
   let hasSameRepository: Bool?
+  /// Whether `-name` has chosen the job, which may then be any application.
+  var hasGivenName = false
 
   var job: JobView { submitted.view }
 

@@ -24,7 +24,9 @@ extension Checkout {
       if paths.isEmpty, let usual, !jobFiles.isEmpty, !running.record.variable.exists {
         paths = [usual] + jobFiles
       } else if paths.allSatisfy(\.isYAML) {
-        return (try readCompose(paths, running, client), running, client)
+        var application = try readCompose(paths, running, client)
+        application.hasGivenName = call.flags.isGiven(.name)
+        return (application, running, client)
       }
     }
     guard paths.count == 1 else {

@@ -80,6 +80,13 @@ struct DeployCommand {
       let body: RequestBody<JobRequestField> = [.job: job.json, .diff: true]
       return try client.json(client.put(running.path + "/plan", [], body)).as(PlanView.self).diff
     }
+    // A script gets the plan that knows its builds, or else the last one before the command has stopped.
+    let builds = plan.unbuilt
+    defer {
+      if call.flags.bool(.json) {
+        call.console.print(bytes: Array((plan.json(builds: builds).sorted.text(pretty: true) + "\n").utf8))
+      }
+    }
     print(plan, after: nil, call)
     if plan.isChanged || !plan.unbuilt.isEmpty {
       for line in try ReleaseRoom.remarks(on: plan, client) { call.console.print("    " + line.withoutControls()) }
@@ -114,9 +121,6 @@ struct DeployCommand {
   }
 
   private static func print(_ plan: DeployPlan, after earlier: DeployPlan?, _ call: Invocation) {
-    if call.flags.bool(.json), earlier == nil {
-      return call.console.print(bytes: Array((plan.json.sorted.text(pretty: true) + "\n").utf8))
-    }
     for line in plan.lines(after: earlier) { call.console.print(line) }
     guard call.flags.bool(.verbose), plan.isChanged, earlier == nil else { return }
     call.console.print(JobDiffFormatter(console: call.console, isVerbose: false).text(plan.diff))

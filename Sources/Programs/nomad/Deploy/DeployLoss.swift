@@ -66,7 +66,10 @@ private struct Comparison {
 
   var otherApplication: [DeployLoss] {
     let (old, new) = (running.origin.identity, application.origin.identity)
-    let continued = oldGroups.count { !heirs(of: $0.name).isEmpty }
+    // Any two builds look like a renamed service, which is too little for a name that may come from another folder.
+    let continued = oldGroups.map(\.name).count { name in
+      application.hasGivenName ? heirs(of: name) == [name] : !heirs(of: name).isEmpty
+    }
     let isAlike = !application.isCompose || oldGroups.isEmpty || continued * 2 > min(oldGroups.count, newGroups.count)
     guard !(application.hasSameRepository ?? isAlike) else { return [] }
     let isNamed = !old.repository.isEmpty && old.repository != new.repository

@@ -162,17 +162,19 @@ struct DeployPlan {
     return [title + end] + (files + body + lost).map { "    " + $0.withoutControls() }
   }
 
-  var json: JSONValue {
+  /// `Changed` is null while only a build can tell.
+  func json(builds: [String]) -> JSONValue {
     let rows = changes.map {
       ["Kind": .string($0.kind), "Name": .string($0.name), "Text": .string($0.text)] as JSONValue
     }
     let lost = losses.map { ["Name": .string($0.name), "Text": .string($0.text)] as JSONValue }
     return [
-      "Job": .string(running.name), "Commit": .string(commit), "Changed": .bool(isChanged),
+      "Job": .string(running.name), "Commit": .string(commit),
+      "Changed": isChanged || unbuilt.isEmpty ? .bool(isChanged) : .null,
       "Files": JSONValue(texts: application.files.filter { !application.rememberedFiles.contains($0) }),
       "RememberedFiles": JSONValue(texts: application.rememberedFiles),
       "OutsideFiles": JSONValue(texts: application.outsideFiles), "Notes": JSONValue(texts: application.notes),
-      "Builds": JSONValue(texts: unbuilt), "Changes": .array(rows), "Losses": .array(lost),
+      "Builds": JSONValue(texts: builds), "Changes": .array(rows), "Losses": .array(lost),
     ]
   }
 }

@@ -155,7 +155,7 @@ private final class LayerReport {
   }
 
   func show(upTo end: Int) {
-    let isTerminal = call.console.reachesTerminal(.output)
+    let isTerminal = call.console.reachesTerminal(call.console.textStream)
     let now = call.system.now()
     guard end == blob.size || now - shownAt > (isTerminal ? 200_000_000 : 5_000_000_000) else { return }
     shownAt = now
@@ -164,6 +164,7 @@ private final class LayerReport {
     if milliseconds >= 1000 { line += ", \(binarySize(UInt64((end - start.offset) / milliseconds * 1000)))/s" }
     // The blanks cover the end of a longer line before.
     if isTerminal { line += "    " }
-    call.console.writeRaw(Array((line + (isTerminal && end < blob.size ? "\r" : "\n")).utf8))
+    call.console.writeRaw(
+      Array((line + (isTerminal && end < blob.size ? "\r" : "\n")).utf8), to: call.console.textStream)
   }
 }
