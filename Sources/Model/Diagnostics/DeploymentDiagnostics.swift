@@ -166,7 +166,7 @@ struct DeploymentDiagnostics {
     diagnostic.cause = sentences(diagnostic.cause, progress)
     diagnostic.since = blockingAllocation.createTime.unixMilliseconds
     diagnostic.remedy = "Look at that instance. Correct the job and run it again, or fail the deployment."
-    if !isStuck { diagnostic.remedy = "It may still be starting, and has until its healthy_deadline." }
+    if !isStuck { diagnostic.remedy = "It may still be starting. If its check cannot pass, fail the release." }
     diagnostic.setNextEvent(
       "Fails", at: groups.map(\.requireProgressBy).filter { !$0.isZero }.map(\.wall).filter { $0 > now.wall }.min())
     if version > 0 { diagnostic.actions.append(diagnostic.diff(version)) }
@@ -178,9 +178,10 @@ struct DeploymentDiagnostics {
   private func heldGroups(of deployment: Deployment) -> Diagnostic? {
     let held = deployment.groups.filter { $0.value.isHeld }
     guard !held.isEmpty else { return nil }
+    let noun = observed.job.isCompose ? "Service" : "Group"
     var diagnostic = makeDiagnostic(
-      deployment, .deploymentWaiting, .notice, "Version \(deployment.jobVersion) is released group by group.")
-    diagnostic.cause = held.prefix(5).map { "Group \($0.name) waits for \($0.value.awaitedPhrase)." }.joined(
+      deployment, .deploymentWaiting, .notice, "Version \(deployment.jobVersion) is released in order.")
+    diagnostic.cause = held.prefix(5).map { "\(noun) \($0.name) waits for \($0.value.awaitedPhrase)." }.joined(
       separator: " ")
     diagnostic.remedy = "The release continues by itself."
     if let step = observed.formerStep {

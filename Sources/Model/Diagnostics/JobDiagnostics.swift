@@ -42,7 +42,8 @@ struct JobDiagnostics {
       .deploymentWaiting,
     ]
     guard kinds.contains(diagnostic.kind), !names.isEmpty else { return diagnostic }
-    let subject = names.count == 1 ? "Group \(listed(names)) is" : "Groups \(listed(names)) are"
+    let noun = job.isCompose ? "Service" : "Group"
+    let subject = names.count == 1 ? "\(noun) \(listed(names)) is" : "\(noun)s \(listed(names)) are"
     var extended = diagnostic
     extended.cause = sentences(diagnostic.cause, "\(subject) scaled to zero.")
     return extended
@@ -86,7 +87,7 @@ struct JobDiagnostics {
 
   /// `areAdded`: the group has all its instances, and these are canaries or replacements.
   private func summary(_ missing: Int, of wanted: Int, in group: String, areAdded: Bool) -> String {
-    let ofGroup = observed.groups.count > 1 ? " of group \(group)" : ""
+    let ofGroup = observed.groups.count > 1 ? " of \(job.groupNoun) \(group)" : ""
     if job.type.runsEverywhere {
       let subject = ofGroup.isEmpty ? "It" : "Group \(group)"
       return subject
@@ -306,7 +307,7 @@ struct JobDiagnostics {
     guard let (allocation, count) = group.notServing, let taskProblem = allocation.serviceProblem else {
       return outage(of: group)
     }
-    let ofGroup = observed.groups.count > 1 ? " of group \(group.name)" : ""
+    let ofGroup = observed.groups.count > 1 ? " of \(job.groupNoun) \(group.name)" : ""
     let subject = group.live == 1 ? "The instance" : "\(count) of \(group.live) instances"
     if let task = allocation.pausedTask { return paused(task, of: allocation, in: group) }
     if let check = allocation.checkProblem {
@@ -348,7 +349,7 @@ struct JobDiagnostics {
     else {
       return nil
     }
-    let ofGroup = observed.groups.count > 1 ? " of group \(group.name)" : ""
+    let ofGroup = observed.groups.count > 1 ? " of \(job.groupNoun) \(group.name)" : ""
     let problem = "\(check.check.quoted) of the service \(check.service.quoted): \(check.problem)"
     let summary =
       isDown ? "No instance\(ofGroup) passes its checks yet." : "An instance\(ofGroup) does not pass its checks yet."

@@ -111,6 +111,9 @@ extension JobOutline {
     return source.hasCommit || details.job.specification.definition[json: \.meta][JobAccess.metaKey] != nil
   }
 
+  /// What the job's author calls a group.
+  var groupNoun: String { isCompose ? "service" : "group" }
+
   /// The subcommand that releases the job again, with its options.
   var releaseWords: [String] {
     guard let source = details?.source else { return ["job run"] }

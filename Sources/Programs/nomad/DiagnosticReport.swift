@@ -62,7 +62,8 @@ enum DiagnosticReport {
   private static func printLastBackup(of volumes: VolumeBackupSummaryView, at now: Int64, _ console: Console) {
     guard volumes.count > 0 else { return }
     let age = GoDuration.text(.seconds(max(0, max(0, now) - max(0, volumes.at)) / 1000))
-    let missing = "none for \(volumes.missing) of \(volumes.count); see 'nomad volume backup status'"
+    let command = volumes.missing == volumes.count ? "enable -help" : "status"
+    let missing = "none for \(volumes.missing) of \(volumes.count); see 'nomad volume backup \(command)'"
     console.print("Last backup of volumes: \(volumes.missing > 0 ? missing : "\(age) ago")\n")
   }
 

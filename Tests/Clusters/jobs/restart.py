@@ -124,7 +124,7 @@ def one_secret(options, node):
     expect_in(command("var set nomad/jobs/mail web=new"), "No instance of mail needs a restart")
     run(node, text)
     expect((node.ask("job/mail")["Version"], instances()["db"]), (2, before["db"]))
-    expect_in(command("var put -force nomad/jobs/mail web=new db=three"), "restart -rolling -group=db mail")
+    expect_in(command("var put -force nomad/jobs/mail web=new db=three"), "nomad restart mail db")
     expect_in(restart(options, node, "-group=none", "mail", status=1), 'runs no group "none"')
 
 

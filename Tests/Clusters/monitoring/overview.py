@@ -101,7 +101,7 @@ def verdicts(options):
     printed = client.run(options.cli, ["status"])
     expect_in(printed, "error worker: Task main exits with code 3", "| fatal: QUEUE_URL", "Submit Date")
     print(printed, end="")
-    for command in ("alloc logs", "alloc restart", "job history", "job periodic force", "deployment promote"):
+    for command in ("logs", "alloc restart", "job history", "job periodic force", "deployment promote"):
         client.run(options.cli, re.search(rf"\$ nomad ({command} .*)", printed)[1].split())
     viewer.until(lambda viewer: "canary" not in words(viewer.overview))
 

@@ -139,7 +139,7 @@ import Testing
         {"ID": "web", "Version": 0, "TaskGroups": [{"Name": "app", "Count": 3, "Update": {"Canary": 1}}]}]}
       """)
     agent.run("job revert web 0")
-    for part in ["version 0 failed", "from 4 to 3", "db is not in version 0", "until you run 'nomad job promote web'"] {
+    for part in ["version 0 failed", "from 4 to 3", "Version 0 has no db", "until you run 'nomad job promote web'"] {
       #expect(agent.errors.contains(part))
     }
     agent.run("job revert -skip-canary web 0")

@@ -42,7 +42,7 @@ import Testing
     let agent = agent(deployed: 1, placed: 1)
     agent.answers["/v1/job/web/scale"] = ["TaskGroups": ["g": ["Desired": 1]], "EvalID": "e"]
     agent.answers["/v1/job/web"] = ["Stop": true]
-    #expect(agent.run("job scale web 1") == 2 && agent.errors.contains("the job is stopped"))
+    #expect(agent.run("job scale web 1") == 2 && agent.errors.contains("'nomad job start web'"))
   }
 
   @Test(arguments: [

@@ -117,7 +117,8 @@ import Testing
     ("pull", .answers(#""nomad deploy -pull""#)), ("port-forward db 5432", .asks("allocID=of-db")),
     ("start db", .answers("nomad scale db=1")), ("-p blog ps", .answers(#""nomad status blog""#)),
     ("config", .answers("nomad deploy -dry-run")), ("deploy web", .answers("run: nomad deploy")),
-    ("history shop wbe", .answers("has no service")),
+    ("logs --tail 20 web db", .answers("nomad logs -n=20 shop")), ("cp web:/a b", .answers("nomad exec")),
+    ("scale wbe=2", .answers(#"shop has no service "wbe""#)), ("history shop wbe", .answers("has no service")),
     ("init --client", .answers("nomadd init --client")), ("setup", .answers("nomadd init --client")),
   ]
 
@@ -164,6 +165,17 @@ import Testing
     check("rollback -yes", .asks("/v1/job/shop/revert", #""JobVersion":1"#))
   }
 
+  /// Version 3 has scaled the release "older", and has outlived the versions from 4 on, unless those are listed.
+  @Test(arguments: [(Int64(4), true), (6, false)])
+  func `a rollback does not skip a release that the history may have lost`(oldestKept: Int64, goesBack: Bool) {
+    func version(_ number: Int64, _ name: String, origin: String = "") -> JSONValue {
+      ["Version": .integer(number), "Name": .string(name), "Stable": true, "Origin": .string(origin)]
+    }
+    let versions = [version(9, "now"), version(oldestKept, "now"), version(3, "older", origin: "scaling")]
+    agent.answers["/v1/job/shop/versions"] = ["Versions": .array(versions)]
+    check("rollback", goesBack ? .asks("/revert", #""JobVersion":3"#) : .answers("'nomad job history shop'"))
+  }
+
   @Test func `the history of a service leaves out the other services`() {
     let entries: [JSONValue] = ["shop", "shop.web", "shop.webhook", "shop.db"].map { ["Subject": .string($0)] }
     agent.respond = {
@@ -208,6 +220,11 @@ import Testing
     let given: JSONValue = [["At": 1_800_000_000_123, "StartTime": 1_800_000_000_123_456_789, "MinHealthyTime": 10]]
     let text: JSONValue = "2027-01-15T08:00:00.123Z"
     #expect(given.withTimesAsText == [["At": text, "StartTime": text, "MinHealthyTime": 10]])
+    let others: JSONValue = [
+      "StartedAt": "2027-01-15T08:00:00.123456789Z", "FinishedAt": "0001-01-01T00:00:00Z", "UpdatedAt": 1_800_000_000,
+    ]
+    #expect(
+      others.withTimesAsText == ["StartedAt": text, "FinishedAt": .null, "UpdatedAt": "2027-01-15T08:00:00.000Z"])
   }
 
   @Test func `with -json, the output of a command in a service does not spoil the outcome`() throws {
@@ -263,6 +280,7 @@ import Testing
     #expect(agent.run("status -json shop") == 0, "\(agent.errors)")
     let diagnostics = try JSONValue(parsing: Array(agent.output.utf8)).array?.first?["Diagnostics"]?.array
     #expect(diagnostics?.map { $0["Summary"] } == ["trouble of shop"])
+    #expect(agent.run("status -json shop db") == 0 && !agent.output.contains(Self.instance))
     #expect(agent.run("job status -json shop") == 0 && !agent.output.contains("Diagnostics"))
   }
 

@@ -321,7 +321,7 @@ extension ClientMachine {
 
 extension VolumeOrder {
   /// Files have the times of this node's clock. If that is behind the leader's, later writes would seem to be from
-  /// before `abandonedAt`. An order that arrives late looks like a clock that is ahead, so the time never moves forward.
+  /// before `abandonedAt`. An order that arrives late looks like a clock that is ahead, so the time only moves back.
   func inOwnTime(at now: WallTime) -> VolumeOrder {
     guard let abandonedAt, let orderedAt, now < orderedAt else { return self }
     var order = self

@@ -165,7 +165,8 @@ struct ReleaseMonitor {
         guard waiting.crash == nil, waiting.deploymentStatus.healthy == nil else { continue }
         let main = group.tasks.filter { $0.json["Lifecycle"]?.object == nil }.compactMap { waiting.taskStates[$0.name] }
         let isStarting = waiting.isBeforeFirstStart || main.contains { $0.state == "pending" && $0.restarts == 0 }
-        text = waiting.complaint.map { "not healthy yet: " + $0 } ?? (isStarting ? "starting" : "started")
+        let awaited = waiting.failingChecks.first.map { "started, and waits for its check: " + $0.problem }
+        text = waiting.complaint.map { "not healthy yet: " + $0 } ?? (isStarting ? "starting" : awaited ?? "started")
       } else if counts.desiredCanaries > 0, !counts.promoted {
         text = "the canary is healthy" + (group.update.autoPromote ? "" : ", and waits for 'nomad job promote \(id)'")
       } else {

@@ -51,6 +51,7 @@ struct Dispatcher {
     switch (arguments.first, names.first) {
     case ("start", nil): return "To start the application of this folder, run: nomad deploy"
     case ("start", let name?): return "To start a service, run: nomad scale \((name + "=1").shellQuoted)"
+    case ("cp", _): return "To copy a file out of a service, run: nomad exec -t=false SERVICE cat PATH >FILE"
     case ("config", nil): return "To check a Compose file, run: nomad deploy -dry-run"
     case ("deploy", let name?) where arguments[1] == name && !system.exists(name) && !name.contains(/[.\/]/):
       return "The arguments are files. To release the whole application of this folder, run: nomad deploy"

@@ -56,7 +56,7 @@ struct ChosenTask {
     guard let best = all.filter({ !mustRun || runs($0) }).max(by: { rank($0).lexicographicallyPrecedes(rank($1)) })
     else {
       let state = all.isEmpty ? "has no instance" : "is not running"
-      let other = all.isEmpty ? "" : ", or start a copy with 'nomad exec -new'"
+      let other = all.isEmpty ? "" : ", or start a copy with 'nomad exec -new \(job) \(group) COMMAND'"
       throw ClientError(text: "\(task.quoted) \(state); see 'nomad status \(job)'\(other)")
     }
     return best

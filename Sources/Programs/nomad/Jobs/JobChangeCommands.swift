@@ -118,14 +118,18 @@ enum JobChangeCommands {
     }
     let warning =
       "\(match.id) has been rolled back already. This returns to version \(former.version), which that rollback has "
-      + "left. To go further back, name a version from 'nomad job history'."
+      + "left. To go further back, name a version from '\(history(of: match))'."
     return ImpactWarnings(match.client, call).confirm { _ in [warning] } ? nil : 1
   }
+
+  private static func history(of match: JobLookup.Match) -> String { "nomad job history " + match.arguments }
 
   private static func formerRelease(of match: JobLookup.Match, _ call: Invocation) throws -> Int64 {
     let versions = try match.client.get(match.path + "/versions", as: JobVersionsView.self).versions
     guard let former = FormerRelease.find(among: versions) else {
-      throw ClientError(text: "\(match.id) has no former healthy release; choose a version from 'nomad job history'")
+      throw ClientError(
+        text: "\(match.id) has no former healthy release that is still kept; '\(history(of: match))' lists its versions"
+      )
     }
     let commit = FormerRelease.commit(of: former, match).map { ", commit \($0.prefix(8))" } ?? ""
     call.console.print("==> Reverting \(match.id) to version \(former.version)\(commit)")
@@ -140,7 +144,7 @@ enum JobChangeCommands {
     let client = match.client
     let versions = try client.get(match.path + "/versions", as: JobVersionsView.self).versions
     guard let target = versions.first(where: { $0.version == number }) else {
-      return call.fail("Job \(match.id.goQuoted) has no version \(number); see 'nomad job history'")
+      return call.fail("Job \(match.id.goQuoted) has no version \(number); see '\(history(of: match))'")
     }
     func withoutCanaries(_ block: JSONValue) -> RequestBody<JobEditField> {
       var block = RequestBody<JobEditField>(editing: block)
@@ -194,7 +198,10 @@ enum JobChangeCommands {
       }
       let group: String
       if arguments.count == 3 {
-        guard groups.contains(arguments[1]) else { return failNaming("Group \(arguments[1]) not found within job") }
+        guard groups.contains(arguments[1]) else {
+          let text = "\(match.id) has no service \(arguments[1].quoted)"
+          return failNaming(call.command.takesApplication ? text : "Group \(arguments[1]) not found within job")
+        }
         group = arguments[1]
       } else {
         guard groups.count == 1 else { return failNaming("Group name required") }
@@ -214,7 +221,8 @@ enum JobChangeCommands {
       RegistrationOutput.printWarnings(answer.warnings, call)
       let job = try match.client.get(match.path, as: JobView.self)
       if job.stop, count > 0 {
-        call.console.error("The count is saved, but the job is stopped. Nothing runs until 'nomad job start'.")
+        let start = "nomad job start " + match.arguments
+        call.console.error("The count is saved, but \(match.id) is stopped. Nothing runs until '\(start)'.")
         if !call.flags.bool(.detach) { return 2 }
       }
       if call.command.takesApplication, !call.flags.bool(.detach), !job.stop {

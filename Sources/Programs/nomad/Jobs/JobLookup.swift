@@ -42,6 +42,10 @@ struct JobLookup {
 
     var id: String { job.id }
     var path: String { "/v1/job/\(id.percentEncoded())" }
+    /// Names the job on a command line.
+    var arguments: String {
+      (["", "default"].contains(client.namespace) ? "" : "-namespace=\(client.namespace.shellQuoted) ") + id.shellQuoted
+    }
     /// Whether the job is periodic or parameterized, so that only its children have allocations.
     var hasRuns: Bool { job.periodic.bool == true || job.parameterizedJob.json.bool == true }
 

@@ -61,6 +61,10 @@ enum JobStatusCommand {
     }
   }
 
+  fileprivate static func isChosen(_ allocation: AllocationView, _ call: Invocation) -> Bool {
+    call.flags.ifGiven(.group, call.flags.string).map { $0 == allocation.taskGroup } ?? true
+  }
+
   /// The reads that both a report and `-json` make.
   private static func details(of match: JobLookup.Match, _ call: Invocation) -> [(path: String, query: [Parameter])] {
     let all: [Parameter] = [("all", "\(call.flags.bool(.allAllocs))")]
@@ -93,7 +97,7 @@ enum JobStatusCommand {
     let deployment = try client.get(path + "/deployment")
     let evaluations = try client.get(path + "/evaluations")
     return [
-      "Allocations": allocations.list(of: AllocationView.self).newestFirst.json,
+      "Allocations": allocations.list(of: AllocationView.self).newestFirst.filter { isChosen($0, call) }.json,
       "Evaluations": evaluations.list(of: EvaluationView.self).newestFirst.json,
       "LatestDeployment": deployment.without("EvalPriority"), "Summary": summary,
     ]
@@ -200,7 +204,7 @@ private struct JobStatusReport {
       section("Latest Deployment", deploymentText(deployment, for: call.console, id: id, withJob: false))
     }
     printActions()
-    let chosen = allocations.filter { ["", $0.taskGroup].contains(call.flags.string(.group)) }
+    let chosen = allocations.filter { JobStatusCommand.isChosen($0, call) }
     section("Allocations", allocationTable(chosen, isVerbose: isVerbose, now: now))
     printFailingChecks(of: chosen)
   }

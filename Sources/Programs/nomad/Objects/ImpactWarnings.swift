@@ -263,11 +263,11 @@ struct ImpactWarnings {
     return written.compactMap { volume in
       switch volume.accessMode {
       case "single-node-writer" where volume.type == "csi":
-        "The volume \(volume.source) allows one writer, so no further instance of group \(name) can be placed."
+        "The volume \(volume.source) allows one writer, so no further instance of \(name) can be placed."
       case "", "single-node-writer":
-        "Instances of group \(name) on one host all write to the volume \(volume.source), which corrupts a database."
+        "Instances of \(name) on one host all write to the volume \(volume.source), which corrupts a database."
       case "single-node-single-writer":
-        "The volume \(volume.source) allows one writer, so each further instance of group \(name) waits for a volume "
+        "The volume \(volume.source) allows one writer, so each further instance of \(name) waits for a volume "
           + "of that name on another host."
       default: nil
       }
@@ -337,13 +337,13 @@ struct ImpactWarnings {
     }
     let kept = target.taskGroups.map { $0.name }
     for name in current.taskGroups.map({ $0.name }) where !kept.contains(name) {
-      sentences.append("Group \(name) is not in version \(number), so its instances stop.")
+      sentences.append("Version \(number) has no \(name), so its instances stop.")
     }
     for group in target.taskGroups {
       let name = group.name
       let count = group.count ?? 0
       let now = current.taskGroups.first { $0.name == name }.map { $0.count ?? 0 } ?? count
-      if now != count { sentences.append("The count of group \(name) goes from \(now) to \(count).") }
+      if now != count { sentences.append("The count of \(name) goes from \(now) to \(count).") }
       let update = group.update
       // Under `ReleaseRules` that is the usual way, and takes seconds.
       let switchesOnce = group.json.object.flatMap { JobGroup($0).releaseRules }?.switchesOnce == true

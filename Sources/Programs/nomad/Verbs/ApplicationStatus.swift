@@ -48,7 +48,8 @@ struct ApplicationStatus {
       }
       let waiting = instance.taskStates.map(\.value).filter { $0.state == "pending" }
       if waiting.contains(where: { $0.startedAt != nil }) { return "restarting" }
-      return instance.clientStatus == "pending" || !instance.failingChecks.isEmpty ? "starting" : "running"
+      if let check = instance.failingChecks.first { return "not ready: " + check.problem }
+      return instance.clientStatus == "pending" ? "starting" : "running"
     default: return instance.clientStatus
     }
   }

@@ -154,25 +154,32 @@ extension Invocation {
 }
 
 extension JSONValue {
-  /// This value with its times as `logs` prints them. The API has them as numbers, in several units.
+  /// This value with its times as `logs` prints them. The API has them as numbers in several units, and as text.
   var withTimesAsText: JSONValue {
     if let array { return .array(array.map(\.withTimesAsText)) }
     guard let object else { return self }
     let members: [JSONObject.Member] = object.members.map { member in
-      guard case .integer(var time) = member.value,
-        ["Time", "At", "Since", "Until"].contains(where: member.name.hasSuffix)
-      else { return .init(name: member.name, value: member.value.withTimesAsText) }
-      if time == 0 { return .init(name: member.name, value: .null) }
-      // Nomad counts nanoseconds, and the timeline milliseconds. Other numbers under such a name are durations.
-      if time >= 1_000_000_000_000_000_000 {
-        time /= 1000
-      } else if (1_000_000_000_000..<5_000_000_000_000).contains(time), !member.name.hasSuffix("Time") {
-        time *= 1000
-      } else {
-        return member
-      }
-      return .init(name: member.name, value: .string(JobLogPrinter.text(of: time)))
+      let mayBeTime = ["Time", "At", "Since", "Until", "By", "stamp"].contains(where: member.name.hasSuffix)
+      let time = mayBeTime ? member.value.time(named: member.name) : nil
+      return .init(name: member.name, value: time ?? member.value.withTimesAsText)
     }
     return .object(JSONObject(members: members))
+  }
+
+  /// Null for a time that is not set; nil if this is no time.
+  private func time(named name: String) -> JSONValue? {
+    if let parts = string?.wholeMatch(of: /(\d{4}-\d\d-\d\dT[\d:]{8})(?:\.(\d+))?Z/) {
+      return parts.1.hasPrefix("0001") ? JSONValue.null : .string("\(parts.1).\(((parts.2 ?? "") + "000").prefix(3))Z")
+    }
+    guard case .integer(let number) = self else { return nil }
+    // Nomad counts nanoseconds or seconds, and the timeline milliseconds. Other such numbers are durations.
+    switch number {
+    case 0: return JSONValue.null
+    case 1_000_000_000_000_000_000...: return .string(JobLogPrinter.text(of: number / 1000))
+    case _ where name.hasSuffix("Time"): return nil
+    case 1_000_000_000_000..<5_000_000_000_000: return .string(JobLogPrinter.text(of: number * 1000))
+    case 1_000_000_000..<5_000_000_000: return .string(JobLogPrinter.text(of: number * 1_000_000))
+    default: return nil
+    }
   }
 }

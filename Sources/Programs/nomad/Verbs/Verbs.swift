@@ -49,7 +49,12 @@ enum Verbs {
         let count = arguments.remove(at: index)
         return (count == "all" ? "-all" : "-n=" + count, arguments)
       }
-    ) { subject, call in call.handOn(to: job, [subject.application] + subject.words) }
+    ) { subject, call in
+      guard subject.words.count < 2 || subject.service == nil else {
+        return call.fail("Name one service, or none to get all: " + call.line(with: [subject.application]))
+      }
+      return call.handOn(to: job, [subject.application] + subject.words)
+    }
   }
 
   private static var exec: ApplicationVerb {

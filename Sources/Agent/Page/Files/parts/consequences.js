@@ -186,7 +186,7 @@ export const ofPurging = variable => foresee([jobsOfVariable(variable)], jobs =>
 export const ofScaling = (group, count) => group.Count > 1 || count <= 1 ? [] : Object.values(group.Volumes ?? {})
   .filter(each => !each.ReadOnly && !each.PerAlloc && ['', 'single-node-writer'].includes(each.AccessMode ?? ''))
   .map(({Source}) =>
-    `Instances of group ${group.Name} on one host all write to the volume ${Source}, which corrupts a database.`);
+    `Instances of ${group.Name} on one host all write to the volume ${Source}, which corrupts a database.`);
 
 const liveRuns = job => load(within(job, 'jobs',
   {prefix: `${job.ID}/`, filter: `ParentID == ${literal(job.ID)} and Status != "dead"`, per_page: 50}));
@@ -231,7 +231,7 @@ export function ofReverting(job, version, skipsCanaries) {
       const now = Versions[0].TaskGroups.find(each => each.Name === Name)?.Count ?? Count;
       const written = Object.values(Volumes ?? {}).filter(each => !each.ReadOnly).map(each => each.Source);
       return [
-        now !== Count && `The count of group ${Name} goes from ${now} to ${Count}.`,
+        now !== Count && `The count of ${Name} goes from ${now} to ${Count}.`,
         Update?.Canary > 0 && !skipsCanaries && `Group ${Name} replaces instances only after canaries: those that ` +
           `run now keep serving until ${Update.AutoPromote ? 'the canaries are healthy' : 'you promote them'}.`,
         written.length > 0 && `The data in ${listed(written)} is not reverted.`,

@@ -180,7 +180,8 @@ struct JobAdmitter: Sendable {
     guard let job = state.job(request.key) else { throw JobRejection("job not found", status: 404) }
     var restarted = job.definition
     if let unknown = request.body.groups.first(where: { !job.runs(group: $0) }) {
-      throw JobRejection("The job runs no group \(unknown.quoted).", status: 400)
+      throw JobRejection(
+        "The job runs no group \(unknown.quoted). One that is scaled to 0 cannot restart.", status: 400)
     }
     restarted.markRestart(of: Set(request.body.groups), as: job.version &+ 1)
     if request.body.groups.contains(where: job.specification.order.isStep) { try repeatUndoneSteps(of: &restarted) }

@@ -42,7 +42,7 @@ struct RestartPlan: Record, Sendable {
       return "Group \(group.name) has max_parallel = 0, so all its instances would stop at once. Restart it in place."
     }
     if state.latestDeployment(of: key)?.status.isFinal == false {
-      return "A deployment of the job is under way. Wait for its end, or fail it."
+      return "A release is under way. Wait for its end, or go back with 'nomad rollback'."
     }
     // A restart promotes its canaries automatically. The checks below keep it from thereby rolling out a version whose
     // own deployment has failed or not yet begun.
@@ -110,7 +110,8 @@ struct RestartPlan: Record, Sendable {
 
   /// The most serious reason why the group would drop requests during the restart; nil if there is none.
   private static func outage(of group: JobGroup, _ type: JobType, running: [Allocation]) -> String? {
-    let subject = "Group \(group.name)"
+    // The groups of a Compose application have rules.
+    let subject = "\(group.releaseRules == nil ? "Group" : "Service") \(group.name)"
     // The canary of a system job takes the place of an instance, and does not run beside it.
     let hasCanary = type == .service && (group.update?.canary ?? 0) > 0
     if running.count == 1, group.count == 1, !hasCanary {
