@@ -17,6 +17,8 @@ extension ClientError {
     case notAServer
     /// The prefix of an ID is not hexadecimal.
     case invalidID
+    /// A job cannot be scaled while it has an active deployment.
+    case scalingBlocked
     /// The region accepts no global token until it has replicated its ACLs.
     case tokenSuspended
     /// The job's modify index is not that of `-check-index`.
@@ -41,6 +43,8 @@ extension ClientError {
         self = .noPathToRegion
       } else if status == 500, message.contains("Invalid UUID") {
         self = .invalidID
+      } else if status == 400, message.contains("scaling blocked due to active deployment") {
+        self = .scalingBlocked
       } else if message.contains("dial tcp") {
         self = .connectionFailed
       } else {

@@ -242,6 +242,20 @@ def an_interrupted_deploy_is_repeated(site):
 
 
 @RARER.add
+def an_interrupt_says_that_the_release_goes_on(site):
+    site.commit("three", "b")
+    (site.host.root / "interrupt.py").write_text("""import signal, subprocess
+signal.signal(signal.SIGINT, signal.default_int_handler)
+deploy = subprocess.Popen(["nomad", "deploy"], stdout=subprocess.PIPE, text=True)
+next(line for line in deploy.stdout if line.startswith("migrate: "))
+deploy.send_signal(signal.SIGINT)
+print("status", deploy.wait())
+""")
+    expect_in(site.run("python3 ../interrupt.py 2>&1"), "cancelled nothing", "status -2")
+    expect_in(site.run("nomad deploy"), "is running")
+
+
+@RARER.add
 def a_wrong_image_or_build_releases_nothing(site):
     version = site.host.api("/v1/job/shop")["Version"]
     expect_in(site.run("sed -i s/:5000/:5001/ compose.yaml; nomad deploy", 1), "nothing was released")

@@ -73,6 +73,7 @@ def scale_back(server):
     eventually(lambda: expect(server.ask("job/big/deployment")["JobVersion"], 1))
     wait("the lack of room", lambda: any(each["Status"] == "blocked" for each in server.ask("job/big/evaluations")))
     expect_in(nomad(server, "job scale big 4", status=1), "active deployment")
+    expect_in(nomad(server, "scale big 4", status=1), "A release of big is under way", "'nomad status big'")
     expect_in(nomad(server, "job scale big 1"), "successful")
 
 

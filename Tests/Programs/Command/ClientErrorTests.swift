@@ -9,6 +9,7 @@ import Testing
       (500, "rpc error: No cluster leader", .noLeader),
       (500, "No path to region", .noPathToRegion),
       (500, "Invalid UUID: odd length", .invalidID),
+      (400, "job scaling blocked due to active deployment", .scalingBlocked),
       (501, "Invalid method", .notAServer),
       (405, "Invalid method", .other),
       (400, "Client sent an HTTP request to an HTTPS server.", .httpsRequired),

@@ -23,9 +23,11 @@ struct ReleaseMonitor {
   static func follow(job: String, evaluation: String, _ client: APIClient, _ call: Invocation) -> Int32 {
     let reader = ImpactWarnings(client, call).client
     var monitor = ReleaseMonitor(id: job, client: reader, call: call, output: ReleaseOutput(reader, call.console))
-    do throws(ClientError) { return try monitor.follow(evaluation) } catch {
-      return call.fail(
-        "The outcome is unknown (\(error.text)). The servers go on with the release; see 'nomad status \(job)'.")
+    return watchingServers {
+      do throws(ClientError) { return try monitor.follow(evaluation) } catch {
+        return call.fail(
+          "The outcome is unknown (\(error.text)). The servers go on with the release; see 'nomad status \(job)'.")
+      }
     }
   }
 

@@ -217,7 +217,15 @@ enum JobChangeCommands {
         .message: "submitted using the Nomad CLI", .policyOverride: .bool(call.flags.bool(.policyOverride)),
         .jobModifyIndex: .integer(Int64(call.flags.integer(.checkIndex))),
       ]
-      let answer = try match.client.json(match.client.put(match.path + "/scale", [], body)).as(WriteReplyView.self)
+      let answer: WriteReplyView
+      do throws(ClientError) {
+        answer = try match.client.json(match.client.put(match.path + "/scale", [], body)).as(WriteReplyView.self)
+      } catch {
+        guard error.code == .scalingBlocked, call.command.takesApplication else { throw error }
+        return call.fail(
+          "A release of \(match.id) is under way, so the count stays. Repeat this when it has ended; "
+            + "see 'nomad status \(match.arguments)'.")
+      }
       RegistrationOutput.printWarnings(answer.warnings, call)
       let job = try match.client.get(match.path, as: JobView.self)
       if job.stop, count > 0 {

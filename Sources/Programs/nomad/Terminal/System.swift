@@ -198,6 +198,23 @@ func exitQuietlyOnInterrupt() {
   }
 }
 
+/// Runs `body`, which only watches the servers' work. An interrupt meanwhile says that it has not cancelled that work.
+func watchingServers<Value>(_ body: () -> Value) -> Value {
+  var former = sigaction()
+  unsafe sigaction(SIGINT, nil, &former)
+  defer { unsafe sigaction(SIGINT, &former, nil) }
+  // A shell's background job ignores interrupts.
+  if unsafe unsafeBitCast(former.__sigaction_handler, to: Int.self) == 0 {
+    signal(SIGINT) { number in
+      let text: StaticString = "\nThis has cancelled nothing: the servers go on. 'nomad status' shows the outcome.\n"
+      _ = unsafe write(STDERR_FILENO, text.utf8Start, text.utf8CodeUnitCount)
+      signal(number, SIG_DFL)
+      raise(number)
+    }
+  }
+  return body()
+}
+
 /// Ends this process and the one that `runConcurrently` has forked. It is safe in a signal handler.
 func exitWithForkedChild(_ code: Int32) -> Never {
   let child = forkedChild.load(ordering: .relaxed)
