@@ -3,10 +3,9 @@ import HTTP
 
 /// The diagnostics of `/v1/overview`, as `nomad status` prints them.
 enum DiagnosticReport {
-  /// Prints the diagnostics, the notes and the age of the last backup. Prints nothing if the agent lacks
-  /// `/v1/overview`, which only nomadd serves. Returns false if there is no leader.
-  static func print(_ client: APIClient, _ call: Invocation) -> Bool {
-    guard let overview = overview(client), let diagnostics = overview.diagnostics else { return true }
+  /// Prints the diagnostics, the notes and the age of the last backup. Returns false if there is no leader.
+  static func print(_ overview: OverviewView, _ call: Invocation) -> Bool {
+    guard let diagnostics = overview.diagnostics else { return true }
     let now = overview.now
     for diagnostic in diagnostics { call.console.print(text(of: diagnostic, at: now, call.console) + "\n") }
     let omitted = overview.totals.diagnostics - Int64(diagnostics.count)

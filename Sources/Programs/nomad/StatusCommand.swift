@@ -21,9 +21,10 @@ enum StatusCommand {
     guard let client = call.client() else { return 1 }
     guard let id = call.arguments.last else {
       defer { TimelineCommand.printHint(call) }
+      let overview = call.wantsJSONOrTemplate ? nil : DiagnosticReport.overview(client)
       // Without a leader, skip the job list, whose request would only wait and fail.
-      if !call.wantsJSONOrTemplate, !DiagnosticReport.print(client, call) { return 1 }
-      return JobStatusCommand.list(client, call)
+      if let overview, !DiagnosticReport.print(overview, call) { return 1 }
+      return JobStatusCommand.list(client, call, overview: overview)
     }
     do throws(ClientError) {
       guard let match = try find(id, client, call) else { return 1 }

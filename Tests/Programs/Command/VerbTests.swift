@@ -275,6 +275,16 @@ import Testing
     }
   }
 
+  @Test func `the list of applications does not call a degraded one just running`() {
+    breakShop()
+    agent.answers["/v1/overview"] = [
+      "Verdicts": [], "Cluster": ["State": "ready"],
+      "Jobs": [["Key": "shop@default", "State": "degraded"], ["Key": "blog@default", "State": "running"]],
+    ]
+    #expect(agent.run("status") == 0 && agent.output.matches(of: /(?m)^(\w+) .*\(degraded\)/).map(\.1) == ["shop"])
+    #expect(agent.run("job status") == 0 && !agent.output.contains("degraded"))
+  }
+
   @Test func `status -json has the diagnostics of the application`() throws {
     breakShop()
     #expect(agent.run("status -json shop") == 0, "\(agent.errors)")

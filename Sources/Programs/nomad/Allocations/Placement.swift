@@ -28,6 +28,9 @@ struct PlacementMetrics {
 
   init(_ value: AllocationMetricsView) { self.value = value }
 
+  /// Why placement failed, in one line.
+  var summary: String { value.reason.isEmpty ? reasons.joined(separator: "; ") : value.reason }
+
   /// Why placement failed, one sentence per reason. The first may come from the server:
   /// nomadd explains the failure in `Reason`.
   var reasons: [String] {

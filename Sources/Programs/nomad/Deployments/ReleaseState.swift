@@ -69,8 +69,7 @@ struct ReleaseState {
   func placementFailure(of group: String, before: Int64 = .max) -> String? {
     let last = evaluations.first { $0.status == "complete" && $0.createIndex < before }
     guard let metrics = last?.failedTGAllocs[group] else { return nil }
-    let reason = metrics.reason.isEmpty ? PlacementMetrics(metrics).reasons.joined(separator: "; ") : metrics.reason
-    return "no node fits: " + reason
+    return "no host fits: " + PlacementMetrics(metrics).summary
   }
 
   /// What is known against one of these groups in a version, as `GROUP: REASON`.

@@ -207,6 +207,9 @@ enum JobChangeCommands {
         guard groups.count == 1 else { return failNaming("Group name required") }
         group = groups[0]
       }
+      if call.command.takesApplication, let refusal = ReleaseRoom.refusal(ofScaling: group, to: count, match) {
+        return call.fail(refusal)
+      }
       let isConfirmed = ImpactWarnings(match.client, call).confirmUnlessScripted { check throws(ClientError) in
         try check.warningsForScaling(match.path, group: group, to: count)
       }

@@ -44,7 +44,7 @@ enum JobStatusCommand {
     }
   }
 
-  static func list(_ client: APIClient, _ call: Invocation) -> Int32 {
+  static func list(_ client: APIClient, _ call: Invocation, overview: OverviewView? = nil) -> Int32 {
     call.attempt("Error querying jobs") {
       let jobs = try client.list("/v1/jobs", of: JobView.self)
       // Nomad's `job status` prints this sentence even for -json.
@@ -54,7 +54,7 @@ enum JobStatusCommand {
         let matches = jobs.map { JobLookup.Match(job: $0, client: client) }
         return call.printJSONOrTemplate(try reports(matches, client, call))
       } else {
-        call.console.print(jobTable(jobs, withNamespace: client.namespace == "*"))
+        call.console.print(jobTable(jobs, withNamespace: client.namespace == "*", overview: overview))
       }
       if !call.wantsJSONOrTemplate { call.printUILink("View and manage Nomad jobs", page: "jobs", client) }
       return 0

@@ -29,13 +29,16 @@ private func version(_ allocation: AllocationView) -> Int64 {
   allocation.jobVersion ?? allocation.job.version
 }
 
-func jobTable(_ jobs: [JobView], withNamespace: Bool, isSorted: Bool = true) -> String {
+func jobTable(_ jobs: [JobView], withNamespace: Bool, isSorted: Bool = true, overview: OverviewView? = nil) -> String {
+  let troubled = (overview?.jobs ?? []).filter { ["degraded", "failing"].contains($0.state) }
+  let troubles = Dictionary(troubled.map { ($0.key, $0.state) }) { first, _ in first }
   let jobs = isSorted ? jobs.sorted { $0.id < $1.id } : jobs
   return table(
     [["ID"] + (withNamespace ? ["Namespace"] : []) + ["Type", "Priority", "Status", "Submit Date"]]
       + jobs.map { job in
-        [job.id] + (withNamespace ? [job.namespace] : [])
-          + [jobType(job), job.priority, jobStatus(job), job.submitTime.text]
+        let status = jobStatus(job, trouble: troubles[job.id + "@" + job.namespace])
+        return [job.id] + (withNamespace ? [job.namespace] : [])
+          + [jobType(job), job.priority, status, job.submitTime.text]
       })
 }
 
@@ -46,8 +49,10 @@ private func jobType(_ job: JobView) -> String {
   return job.type + (has(job.periodic) ? "/periodic" : "") + (has(job.parameterizedJob.json) ? "/parameterized" : "")
 }
 
-func jobStatus(_ job: JobView) -> String {
-  job.status + (job.stop ? " (stopped)" : isFailedRun(job) ? " (failed)" : "")
+/// Nomad's word for the job's status, and in brackets what that word would hide.
+func jobStatus(_ job: JobView, trouble: String? = nil) -> String {
+  let remark = job.stop ? "stopped" : isFailedRun(job) ? "failed" : trouble
+  return job.status + (remark.map { " (\($0))" } ?? "")
 }
 
 /// Whether the stub is of a periodic or dispatched run that has ended with a group in which nothing succeeded. A count

@@ -120,6 +120,18 @@ def what_fits_nowhere_fails_and_what_fits_once_is_replaced_in_turn(site):
 
 
 @VISITED.add
+def a_count_that_does_not_fit_is_refused_at_once(site):
+    idle = "stop_signal: SIGKILL, restart: always"
+    site.deploy("crowd", script("db", "sleep 999", f"{idle}, volumes: ['data:/data']")
+                + script("heavy", "sleep 999", f"{idle}, mem_reservation: 300m, depends_on: [db]"),
+                "volumes: {data: {}}")
+    expect_in(site.run("timeout 60 nomad scale crowd db=2", 1), "db stays at 1", "has a writer", "replicas: 2")
+    expect_in(site.run("timeout 60 nomad scale crowd heavy=90", 1), "heavy stays at 1", "memory", "add a host")
+    expect_in(site.run("nomad scale crowd heavy=2"), "Version 1 is running")
+    site.run("nomad remove -yes crowd")
+
+
+@VISITED.add
 def scalings_push_no_release_out(site):
     site.deploy("shop", web("i"))
     site.deploy("shop", web("j"))
