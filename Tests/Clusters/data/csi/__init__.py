@@ -48,12 +48,12 @@ def test_csi_change_over(options):
     site.await_writers("v", 1)
     for number, program in enumerate((theirs, ours, theirs), 1):
         if number > 1:
-            before = site.calls("v"), site.ask("volume/csi/v")["WriteAllocs"], site.lines("v")
+            before = in_use(site)
             site.replace_server(program, number)
             # A restore makes the state pass through a snapshot of the other program.
             eventually(lambda: site.nomad(f"operator snapshot restore {sandbox.HOME}/{number - 1}.snap"))
             site.await_plugin("san", 2, 2)
-            expect((site.calls("v"), site.ask("volume/csi/v")["WriteAllocs"], site.lines("v")), before)
+            expect(in_use(site), before)
         for _ in site.clients:
             move(site)
         for _ in site.clients if program is ours else []:
@@ -68,6 +68,13 @@ def test_csi_change_over(options):
         passed(f"under server {number}")
     site.finish("v")
     expect(site.lines("v", "overlaps"), [])
+
+
+def in_use(site):
+    """What was done for the writer of `v`. A new leader may repeat the release on the node that the volume has left."""
+    writers = site.lines("v")
+    holder = site.await_writers("v", len(writers)).name
+    return site.calls("v", holder), site.ask("volume/csi/v")["WriteAllocs"], writers
 
 
 def move(site, fails=False):

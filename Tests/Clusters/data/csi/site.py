@@ -188,9 +188,12 @@ class Site(Cluster):
         node = eventually(lambda: self.ask(f"allocation/{self.lines(volume)[-1]}"))["NodeID"]
         return next(client for client in self.clients if client.id == node)
 
-    def calls(self, volume):
-        """The methods that were called for a volume, each with its request."""
+    def calls(self, volume, node=None):
+        """The methods that were called for a volume, each with its request; with `node`, only those about that one."""
         calls = [json.loads(line) for line in (self.store / "calls").read_text().splitlines()]
+        if node:
+            calls = [(by, method, data) for by, method, data in calls
+                     if (by == node if method.startswith("Node") else node in data)]
         return [(method, data) for _, method, data in calls if data[2:2 + ord(data[1])] in (volume, f"x-{volume}")]
 
     def methods(self, volume):

@@ -48,7 +48,7 @@ def job_run_names_the_push_and_then_the_image_runs(site):
     site.build("one")
     site.nomad(f"job run {site.write('app', group=QUICK, config='force_pull = true')} >run.log 2>&1 &")
     eventually(lambda: expect_in(site.laptop.run("cat run.log"), "nomad image push -namespace=shop myapp:latest"), 180)
-    expect_in(site.nomad("image push myapp"), "100% of", f"to {min(2, len(site.hosts))} node")
+    expect_in(site.nomad("image push myapp"), "100% of", f"to {min(2, len(site.hosts))} host")
     expect(sum(len(blobs(host)) for host in site.hosts), 3 * min(2, len(site.hosts)))
     site.nomad("job run app.hcl")
     site.await_texts("app", ["one"])

@@ -14,8 +14,8 @@ JOB = """job "web" {
   group "g" {
     %s
     task "t" {
-      driver = "raw_exec"
-      config { command = "/bin/true" }
+      driver = "docker"
+      config { image = "busybox:1" }
     }
   }
 }"""
