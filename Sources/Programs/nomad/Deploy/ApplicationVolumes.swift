@@ -87,7 +87,7 @@ struct ApplicationVolumes {
         text += ", holds \(binarySize(bytes))"
       }
       if hosts.count > 1 { text += "; the application's volumes are on \(hosts.count) hosts, and are saved apart" }
-      if histories.contains(where: { $0.kind == "deleted" && $0.volume.name == name && !$0.json.flag("IsOrphaned") }) {
+      if histories.contains(where: { $0.kind == "deleted" && $0.volume.name == name && !$0.isOrphaned }) {
         text += "; it starts empty, and 'nomad volume restore \(name)' brings back its former data"
       }
       return .init("volume", name, text)

@@ -166,8 +166,12 @@ extension AllocationView {
   }
 
   fileprivate func works(as group: TaskGroupView) -> Bool {
-    let main = group.tasks.filter { $0.lifecycle.isNull }
-    return clientStatus == "running" && failingChecks.allSatisfy { $0.kind == "unready" }
-      && main.allSatisfy { taskStates[$0.name]?.state != "pending" }
+    hasStarted(as: group) && failingChecks.allSatisfy { $0.kind == "unready" }
+  }
+
+  /// An allocation is called running as soon as any task runs, also one that only prepares the main ones.
+  func hasStarted(as group: TaskGroupView) -> Bool {
+    clientStatus == "running"
+      && group.tasks.allSatisfy { !$0.lifecycle.isNull || taskStates[$0.name]?.state != "pending" }
   }
 }

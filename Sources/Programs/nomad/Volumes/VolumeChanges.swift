@@ -36,10 +36,11 @@ struct VolumeChanges {
   }
 
   /// By name, or by a full or short ID. A deleted volume is found only if no other matches, and of several
-  /// with one name the last.
+  /// with one name the last. What a deleted namespace has left is found only by its ID, because the name may now be
+  /// somebody else's.
   func find(_ word: String) throws(ClientError) -> VolumeHistoryView {
     let all = word.isEmpty ? [] : try list().volumes
-    var found = all.filter { $0.volume.name == word }
+    var found = all.filter { $0.volume.name == word && !$0.isOrphaned }
     if found.isEmpty { found = all.filter { Identifier(word).identifies($0.volume.id) } }
     if found.contains(where: { $0.kind != "deleted" }) { found.removeAll { $0.kind == "deleted" } }
     found = found.filter { one in !found.contains(where: one.precedes) }
@@ -203,9 +204,10 @@ struct VolumeChanges {
         // A host that does not answer has nothing that passes.
         let checks = try? client.withShortTimeouts.get("/v1/client/allocation/\(user.id)/checks")
         let results = (checks?.object?.members ?? []).map(\.value).filter { $0.text("Mode") != "readiness" }
-        if user.clientStatus != "running" || checks == nil
-          || results.contains(where: { $0.text("Status") != "success" })
-        {
+        let full = try? client.get("/v1/allocation/" + user.id, as: AllocationView.self)
+        let group = full?.job.taskGroups.first { $0.name == user.taskGroup }
+        let hasStarted = group.flatMap { full?.hasStarted(as: $0) } == true
+        if !hasStarted || checks == nil || results.contains(where: { $0.text("Status") != "success" }) {
           failing.insert(job)
         }
       }
@@ -230,10 +232,12 @@ extension VolumeBackupsView {
 
 extension VolumeHistoryView {
   var label: String { kind == "state" ? "(cluster state)" : volume.name }
+  /// Whether its namespace was deleted, although a later one may have the same name.
+  var isOrphaned: Bool { json.flag("IsOrphaned") }
 
   /// Whether this one was deleted and the other made in its place, by the servers' rule.
   func precedes(_ other: VolumeHistoryView) -> Bool {
-    kind == "deleted" && other.kind != "static" && json.flag("IsOrphaned") == other.json.flag("IsOrphaned")
+    kind == "deleted" && other.kind != "static" && isOrphaned == other.isOrphaned
       && volume.id != other.volume.id && volume.name == other.volume.name && volume.namespace == other.volume.namespace
       && snapshots.allSatisfy { $0.timeNanos < other.volume.json.integer("CreateTime") }
   }

@@ -255,8 +255,9 @@ enum VolumeDataCommands {
       let never = isAwaited ? "not yet (scheduled)" : "never"
       let age = last.map { Timestamp(nanoseconds: $0.timeNanos).age(at: call.system.now()) } ?? never
       let remark = history.isExcluded ? " (excluded)" : history.failure.isEmpty ? "" : " (failing)"
+      let kind = history.isOrphaned ? "of a deleted namespace" : history.kind
       return [
-        String(history.volume.id.prefix(8)), history.label, history.kind, last.map { binarySize($0.bytes) } ?? "",
+        String(history.volume.id.prefix(8)), history.label, kind, last.map { binarySize($0.bytes) } ?? "",
         "\(history.snapshots.count)", pace.intervalText(of: history), age + remark,
       ]
     }

@@ -17,6 +17,10 @@ struct VolumeRestore {
     // After a recovery, the snapshots are known only once the leader has read the repository.
     _ = try changes.surveyedList()
     let named = try call.arguments.map(changes.find)
+    let disclosures = named.filter(\.isOrphaned).map {
+      "\($0.label) is from a deleted namespace. Whoever has access to \($0.volume.namespace) now will get its data."
+    }
+    guard ImpactWarnings(changes.client, call).confirm({ _ in disclosures }) else { return 1 }
     guard let node = NodeLookup.fullID(call.flags.string(.node), changes.client, call) else { return 1 }
     var change: RequestBody<VolumeChangeField> = [
       .action: "restore", .nodeID: .string(node), .snapshot: .string(call.flags.string(.snapshot)),

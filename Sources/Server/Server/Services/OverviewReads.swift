@@ -86,7 +86,7 @@ enum OverviewReads {
 
 extension DiagnosticScan {
   mutating func addRecords(of state: StateStore, zones: TimeZones, at now: WallTime, for rights: Rights = .management) {
-    state.forEachNode { add(NodeOutline(rights.isTenant ? $0.shown(toTenantWith: rights) : $0)) }
+    state.forEachNode { add(NodeOutline(rights.isTenant ? $0.shown(toTenantWith: rights, in: state) : $0)) }
     state.forEachJob { job in
       let source = state.submission(of: job.key, version: job.version)?.source
       add(JobOutline(job, versions: state.versions(of: job.key), source: source, zones: zones, at: now))

@@ -259,6 +259,10 @@ def a_later_namespace_of_the_same_name_starts_empty(site):
                   f"RESTIC_PASSWORD=secret nomad volume backup enable {sandbox.HOME}/repository")
     site.nomad("image push own:1")
     site.nomad("volume backup now acme--data")
+    site.host.run("nomad volume backup now default--data; nomad volume restore -yes default--data")
+    site.nomad("volume restore -yes acme--data")
+    eventually(lambda: expect(site.host.run("nomad volume copies").count(".former-"), 2), 60, 1)
+    expect([row.split()[0] for row in site.nomad("volume copies").splitlines()[1:]], ["acme--data"])
     talking = '["sh", "-c", "echo said-before; sleep 999"]'
     site.submit("talker", container("talker").replace('["sleep", "9999"]', talking))
     eventually(lambda: expect(remains(), [True] * 7), 60, 1)
@@ -279,7 +283,11 @@ def a_later_namespace_of_the_same_name_starts_empty(site):
     site.host.run("nomad namespace apply acme")
     site.invite()
     expect(remains(), [False] * 7)
-    expect_in(site.host.run("nomad volume backup status -namespace acme"), "acme--data")
+    expect_in(site.host.run("nomad volume backup status -namespace acme"), "acme--data", "of a deleted namespace")
+    restore = "nomad volume restore -namespace acme"
+    expect_in(site.host.run(f"{restore} -yes acme--data 2>&1", 1), "no volume matches")
+    expect_in(site.host.run(f"{restore} {volume['ID']} 2>&1", 1, answer="n\n"), "will get its data")
+    expect(remains(), [False] * 7)
     expect("spare" in site.host.run("nomad network status"), False)
     expect("acme" in site.host.run("nomad var get -namespace ingress -item domains settings"), False)
     site.token = former

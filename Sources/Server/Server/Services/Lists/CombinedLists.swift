@@ -46,8 +46,8 @@ struct CombinedLists {
     // Nomad 1.11.3 ignores `reverse` for nodes, and so does the fast path of `NodeReads.list`.
     var options = query.options
     options.reverse = false
-    let rights = query.caller.rights
-    let shown: @Sendable (Node) -> Node = { rights.isTenant ? $0.shown(toTenantWith: rights) : $0 }
+    let (rights, state) = (query.caller.rights, query.state)
+    let shown: @Sendable (Node) -> Node = { rights.isTenant ? $0.shown(toTenantWith: rights, in: state) : $0 }
     // A filter must not find what the list hides.
     let listing = Listing<Node>(token: Listing.nodes.token, shape: Node.shape) { names in
       let pack = Listing.nodes.packer(names)

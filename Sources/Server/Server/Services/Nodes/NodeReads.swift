@@ -33,7 +33,7 @@ enum NodeReads {
     let id = try state.checkNodeQuery(request.body)
     if case let rights = request.from.rights, rights.isTenant {
       return PreparedRead(.node(id), index: state.index(ofNode: id)) {
-        EncodedFields(reply: .node, state.node(id)?.shown(toTenantWith: rights))
+        EncodedFields(reply: .node, state.node(id)?.shown(toTenantWith: rights, in: state))
       }
     }
     return PreparedRead(topic: .node(id), index: state.index(ofNode: id)) { meta in
@@ -66,12 +66,18 @@ enum NodeReads {
 }
 
 extension Node {
-  /// The record without its secret, the volumes that the tenant may not mount, and the names of what fills its disks.
-  func shown(toTenantWith rights: Rights) -> Node {
-    var node = withoutSecret.showingVolumes { rights.allowsMounting(hostVolume: $0.name, readOnly: true) }
-    if attribute(Pressure.attribute) != nil {
+  /// The record without its secret, the names of what fills its disks, and the volumes that the tenant may not mount,
+  /// with their former copies.
+  func shown(toTenantWith rights: Rights, in state: StateStore) -> Node {
+    func mayMount(_ name: String) -> Bool { rights.allowsMounting(hostVolume: name, readOnly: true) }
+    var node = withoutSecret.showingVolumes { mayMount($0.name) }
+    let copies = FormerCopy.all(in: attribute(FormerCopy.attribute))
+    if attribute(Pressure.attribute) != nil || !copies.isEmpty {
+      let own = Set(state.hostVolumes.map(\.config).filter { mayMount($0.name) }.map(\.id))
+      let names = copies.filter { own.contains($0.volumeID) }.map(\.name)
       var kept = (try? attributes.decoded()) ?? [:]
       kept[Pressure.attribute] = nil
+      kept[FormerCopy.attribute] = names.isEmpty ? nil : names.joined(separator: ",")
       node.attributes = Encoded(kept)
     }
     return node
