@@ -12,7 +12,9 @@ public struct SettingChange {
     "args": "command", "Meta[\(ImageReference.metaKey)]": "build", "Meta[nomadd_after]": "depends_on",
     "Count": "instances", "MemoryMB": "reserved memory", "memory_hard_limit": "memory limit", "CPU": "reserved CPU",
     "MemoryMaxMB": "memory limit", "RestartPolicy": "restart", "Secret": "secrets",
+    "ShutdownDelay": "delay before a stop", "KillTimeout": "stop_grace_period", "KillSignal": "stop_signal",
     "Meta[\(JobDefinition.restoreKey)]": "runs again after a restore",
+    "Meta[nomadd_restart]": "runs again after a rollback",
   ]
   private static let units = [
     "Count": "", "CPU": " MHz", "MemoryMB": " MB", "MemoryMaxMB": " MB", "memory_hard_limit": " MB",

@@ -67,14 +67,15 @@ import Testing
   @Test(arguments: ["successful", "failed"]) func `a crash is a failure, whatever the deployment says`(status: String) {
     let agent = agent([status], [Self.instance("web", 1, crashes: true), Self.instance("db", 1)])
     #expect(agent.run("var set p MAIL=new") == 1 && agent.errors.contains("  | fatal: no mail\n"))
-    #expect(agent.errors.hasSuffix("failed (web: exited with code 3). Now web is down, db runs version 1.\n"))
+    #expect(agent.errors.contains("failed (web: exited with code 3). Now web is down, db runs version 1.\n"))
+    #expect(agent.errors.hasSuffix("To undo it, set the former one.\n"))
   }
 
   @Test(arguments: [true, false]) func `a revert is reported only if it has worked`(works: Bool) {
     let web = [Self.instance("web", 1, crashes: true), Self.instance("web", 2, crashes: !works)]
     let agent = agent(["failed", works ? "successful" : "failed"], web + [Self.instance("db", 2)])
     #expect(agent.run("var set p MAIL=new") == 1)
-    #expect(agent.errors.hasSuffix(works ? "runs again, as version 2.\n" : "web is down, db runs version 2.\n"))
+    #expect(agent.errors.contains(works ? "runs again, as version 2.\n" : "web is down, db runs version 2.\n"))
   }
 
   @Test func `a version that has become healthy after its deployment failed runs`() {

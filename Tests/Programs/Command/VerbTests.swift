@@ -249,7 +249,8 @@ import Testing
         "ID": .string(Self.instance), "TaskGroup": "web", "NodeName": "ash", "DesiredStatus": "run", "JobVersion": 4,
         "ClientStatus": "running", "FailingChecks": [["Kind": "unhealthy", "Problem": "status 500"]],
       ],
-      ["ID": "former", "TaskGroup": "db", "DesiredStatus": "stop", "ClientStatus": "lost"],
+      ["ID": "former", "TaskGroup": "db", "DesiredStatus": "stop", "ClientStatus": "lost", "CreateIndex": 2],
+      ["ID": "earlier", "TaskGroup": "db", "DesiredStatus": "run", "ClientStatus": "complete", "CreateIndex": 1],
     ]
     for part in ["deployment", "summary", "evaluations"] { agent.answers["/v1/job/shop/" + part] = .null }
     let diagnostics: [JSONValue] = ["shop", "blog"].map {

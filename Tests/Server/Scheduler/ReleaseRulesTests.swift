@@ -95,6 +95,27 @@ import Workload
     #expect(visited == set(2) && live == set(2))
   }
 
+  @Test(arguments: [true, false])
+  func `visitors switch only when a new worker is healthy too`(isHealthy: Bool) throws {
+    try run(web(1, count: 1), group("worker", 1))
+    finish()
+    try run(web(2, count: 1), group("worker", 2))
+    judge("web")
+    #expect(visited.hasPrefix("web1") && !visited.contains("web2") && live == "web1 web2 worker2")
+    judge("worker", isHealthy: isHealthy)
+    #expect(visited.contains("web2") == isHealthy)
+    finish()
+    #expect(live == (isHealthy ? "web2 worker2" : "web1 worker1"))
+  }
+
+  @Test func `canaries do not wait for a worker that may need their promotion`() throws {
+    try run(web(1, count: 1), group("worker", 1, after: "web:started"))
+    finish()
+    try run(web(2, count: 1), group("worker", 2, after: "web:started"))
+    judge("web")
+    #expect(live == "web2 worker2")
+  }
+
   @Test func `where both sets do not fit, instances are replaced in turn`() throws {
     try run(web(1, count: 3, megabytes: 200))
     finish()

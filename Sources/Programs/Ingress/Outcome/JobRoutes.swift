@@ -2,6 +2,7 @@ import APIClient
 import Base
 import HTTP
 import IngressRecords
+import Workload
 
 /// Tells `job plan` and `job run` what the ingress makes of a job's tags.
 package struct JobRoutes {
@@ -131,15 +132,24 @@ package struct JobRoutes {
 
   /// Waits until no stopped instance asks for a route any more, since its rules pass to its successor only then. One
   /// whose host is silent stays registered for longer, and the issuer's report says whether that does harm.
+  ///
+  /// An application's own web server keeps its connections to a former backend, so that one has to end.
   private func awaitWithdrawals(_ call: any IngressCall) throws {
     let path = "/v1/job/" + job.id.percentEncoded()
     let query: [Parameter] = [("namespace", namespace)]
-    let all = try client.api.list(path + "/allocations", query, of: AllocationView.self)
-    let stopped = Set(all.filter { $0.desiredStatus != "run" && $0.clientStatus == "running" }.map(\.id))
-    guard !stopped.isEmpty else { return }
+    let backends = job.taskGroups.filter { group in
+      let services = group.services + group.tasks.flatMap(\.services)
+      return group.json.object.flatMap { JobGroup($0).releaseRules }?.switchesOnce == true
+        && !services.contains { TraefikTags.asksForRoutes($0.tags) }
+    }.map(\.name)
     try call.poll(seconds: Self.withdrawalSeconds) {
-      try !client.api.list(path + "/services", query, of: ServiceRegistrationView.self).contains {
-        stopped.contains($0.allocID) && TraefikTags.asksForRoutes($0.tags)
+      let stopped = try client.api.list(path + "/allocations", query, of: AllocationView.self).filter {
+        $0.desiredStatus != "run" && $0.clientStatus == "running"
+      }
+      if stopped.isEmpty { return true }
+      if stopped.contains(where: { backends.contains($0.taskGroup) }) { return false }
+      return try !client.api.list(path + "/services", query, of: ServiceRegistrationView.self).contains { service in
+        stopped.contains { $0.id == service.allocID } && TraefikTags.asksForRoutes(service.tags)
       }
     }
   }

@@ -108,7 +108,9 @@ enum VariableSetCommand {
       }
     }
     for (job, evaluation) in begun where !call.flags.bool(.detach) {
-      code = max(code, ReleaseMonitor.followToIngress(job: job, evaluation: evaluation, client, call))
+      let outcome = ReleaseMonitor.followToIngress(job: job, evaluation: evaluation, client, call)
+      if outcome == 1 { call.console.error("The new value stays, also in a rollback. To undo it, set the former one.") }
+      code = max(code, outcome)
     }
     return code
   }

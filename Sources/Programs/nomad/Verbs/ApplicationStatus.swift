@@ -21,15 +21,17 @@ struct ApplicationStatus {
   }
 
   private func rows(of service: TaskGroupView, among all: [AllocationView]) -> [[String]] {
-    let present = all.filter { instance in
-      let isLive = ["pending", "running"].contains(instance.clientStatus)
-      let isLast = instance.desiredStatus == "run" && instance.nextAllocation.isEmpty
-      return instance.taskGroup == service.name && (isLive || isLast)
+    // The runs of a step in former releases are not replaced, and only have a newer one of their name.
+    var names: Set<String> = []
+    let present = all.filter { $0.taskGroup == service.name }.newestFirst.filter { instance in
+      let isNewest = names.insert(instance.name).inserted
+      let isLast = isNewest && instance.desiredStatus == "run" && instance.nextAllocation.isEmpty
+      return isLast || ["pending", "running"].contains(instance.clientStatus)
     }
     guard !present.isEmpty else {
       return [[service.name, "-", "-", "-", "-", job.stop || service.count == 0 ? "stopped" : "no instance"]]
     }
-    return present.newestFirst.map { instance in
+    return present.map { instance in
       [
         service.name, String(instance.id.prefix(8)), instance.nodeName, "\(instance.jobVersion ?? job.version)",
         instance.createTime.age(at: call.system.now()), Self.state(of: instance).withoutControls(),

@@ -43,7 +43,7 @@ public struct DeploymentWatch: Sendable {
       return [Self.fail(failure, deployment, versions, isAllowed: isAllowed)]
     }
     guard deployment.status == .running else { return [] }
-    if deployment.canAutoPromote { return [.promote] }
+    if deployment.canAutoPromote, !deployment.awaitsOthers(among: versions) { return [.promote] }
     var actions: [Action] = []
     let unmarked = unhealthy.filter { $0.transition.reschedules != true }.map(\.id)
     if !unmarked.isEmpty { actions.append(.reschedule(unmarked)) }
@@ -131,6 +131,23 @@ extension Deployment {
       && waiting.allSatisfy {
         $0.autoPromote && $0.placedCanaries.count >= $0.desiredCanaries && $0.healthy >= $0.desiredCanaries
       }
+  }
+
+  /// Whether canaries under `ReleaseRules` wait for a group without canaries, such as a worker, of which no new
+  /// instance is healthy yet. If that fails the release, visitors never get to see it.
+  ///
+  /// A rollback does not wait. Neither does anything wait for a group that comes after the canaries, or that is not
+  /// placed, since it may need their promotion.
+  fileprivate func awaitsOthers(among versions: [Job]) -> Bool {
+    guard let job = versions.first(where: { $0.version == jobVersion }), !job.isRollback else { return false }
+    let waiting = groups.filter { $0.value.desiredCanaries > 0 && !$0.value.isPromoted }.map(\.name)
+    guard waiting.allSatisfy({ job.specification.group($0)?.releaseRules != nil }) else { return false }
+    let order = job.specification.order
+    let later = Set(waiting.flatMap(order.allDependants))
+    return groups.contains { name, group in
+      group.desiredCanaries == 0 && !group.isHeld && group.placed > 0 && group.healthy == 0 && !later.contains(name)
+        && !order.isStep(name)
+    }
   }
 
   /// A canary that was found healthy, and whose checks or tasks fail now. An allocation's deployment health is set only

@@ -55,6 +55,9 @@ def visitors_switch_once_behind_an_own_web_server(site):
         site.write("shop", application("x", "127.0.0.1:8000"))
         expect_in(site.run("cd shop; timeout 25 nomad deploy", 124), "only on localhost")
         site.deploy("shop", application("l"))
+        # A web server with a pool of connections would still use those to a former instance.
+        expect(sum(each["ClientStatus"] == "running" for each in site.host.api("/v1/job/shop/allocations")
+                   if each["TaskGroup"] == "app"), 2)
         time.sleep(1)
     visitor.saw("k", "l")
 
@@ -120,6 +123,46 @@ def what_fits_nowhere_fails_and_what_fits_once_is_replaced_in_turn(site):
 
 
 @VISITED.add
+def a_secret_that_breaks_a_worker_reaches_no_visitor_and_is_mended_after_a_rollback(site):
+    def application(edition):
+        secret = 'API_SECRET: "${API_SECRET}"'
+        return web(edition + "${API_SECRET}").replace("EDITION:", secret + ", EDITION:") + script(
+            "worker", "test $API_SECRET != badsecret && exec sleep 999",
+            f"stop_signal: SIGKILL, environment: {{{secret}}}, deploy: {{restart_policy: {{max_attempts: 0}}}}")
+
+    (site.host.root / "shop/.env").write_text("API_SECRET=goodsecret\n")
+    site.deploy("shop", application("n"))
+    site.deploy("shop", application("o"))
+    setting = "nomad var set nomad/jobs/shop API_SECRET="
+    with Visitor(site) as visitor:
+        expect_in(site.run(setting + "badsecret 2>&1", 1), "set the former one")
+    visitor.saw("ogoodsecret")
+    site.run("nomad rollback -yes shop", 1)
+    site.run(setting + "goodsecret")
+    site.serves("ogoodsecret")
+    (site.host.root / "shop/.env").unlink()
+
+
+@VISITED.add
+def a_migration_runs_again_when_its_release_returns_after_a_rollback(site):
+    def release(schema):
+        mounted = "volumes: ['data:/data:nocopy']"
+        after = "depends_on: {migrate: {condition: service_completed_successfully}}"
+        services = script("migrate", f"echo {schema} >>/data/runs", mounted) + script(
+            "app", f"exec sleep 99{schema}", f"stop_signal: SIGKILL, restart: always, {mounted}, {after}")
+        return site.deploy("notes", services, "volumes: {data: {}}")
+
+    release(1)
+    release(2)
+    site.run("nomad rollback notes")
+    release(2)
+    expect_in(release(2), "nothing has changed")
+    site.run("nomad rollback -yes notes")
+    expect(site.run("nomad exec notes app cat /data/runs").split(), ["1", "2", "2"])
+    site.run("nomad remove -yes notes")
+
+
+@VISITED.add
 def a_count_that_does_not_fit_is_refused_at_once(site):
     idle = "stop_signal: SIGKILL, restart: always"
     site.deploy("crowd", script("db", "sleep 999", f"{idle}, volumes: ['data:/data']")
@@ -148,6 +191,15 @@ def a_restore_ends_when_visitors_are_served(site):
     site.run(f"""RESTIC_PASSWORD=a-long-enough-password nomad volume backup enable {sandbox.HOME}/repository
         nomad volume backup now default--shop-files; nomad volume restore -yes default--shop-files""")
     site.serves("m")
+
+
+@VISITED.add
+def a_restore_ends_when_a_service_without_a_check_has_started(site):
+    site.deploy("quiet", script("db", "sleep 999", "stop_signal: SIGKILL, restart: always, volumes: ['data:/data']"),
+                "volumes: {data: {}}")
+    site.run(f"""RESTIC_PASSWORD=a-long-enough-password nomad volume backup enable {sandbox.HOME}/repository
+        nomad volume backup now default--quiet-data; nomad volume restore -yes default--quiet-data
+        nomad exec quiet db true""")
 
 
 @marks.docker

@@ -45,8 +45,8 @@ struct RestartPlan: Record, Sendable {
       return "A release is under way. Wait for its end, or go back with 'nomad rollback'."
     }
     // A restart promotes its canaries automatically. The checks below keep it from thereby rolling out a version whose
-    // own deployment has failed or not yet begun.
-    if job.isStable || job.isRestart { return nil }
+    // own deployment has failed or not yet begun. A rollback is what is meant to run, even if a bad secret failed it.
+    if job.isStable || job.isRestart || job.isRollback { return nil }
     if let deployment = state.latestDeployment(of: key), deployment.jobVersion == job.version {
       if deployment.status != .successful, job.version > 0 {
         return "Version \(job.version) is not fully deployed, because its deployment has not succeeded. Revert the "
