@@ -121,7 +121,7 @@ extension StateStore {
     let isSame =
       (new.clientStatus == .unknown) == (old.clientStatus == .unknown)
       && new.failingChecks.elementsEqual(old.failingChecks) { first, second in first.serviceID == second.serviceID }
-    guard !isSame || new.isOnStandby != old.isOnStandby else { return }
+    guard !isSame || new.isLastResort != old.isLastResort else { return }
     for key in catalog.servicesOfAllocation[new.id] { touchInstance(key, &change) }
   }
 
@@ -198,5 +198,13 @@ extension StateStore {
     } else if unsupportedTables == .variables, unsupportedEntries == 0 {
       unsupportedTables = []
     }
+  }
+}
+
+extension Allocation {
+  /// Whether callers are to prefer any other instance, so that they switch versions once: a canary before its
+  /// promotion, and afterwards the instances that it replaces, whose clients may take a while to withdraw them.
+  public var isLastResort: Bool {
+    isOnStandby || (desiredStatus == .stop && group?.releaseRules?.switchesOnce == true)
   }
 }

@@ -103,7 +103,7 @@ struct CatalogProjection: Sendable {
     instance.host = host
     instance.isFailing = allocation?.failingChecks.contains { $0.serviceID == name.name } ?? false
     // As for a failing instance, a job's own short name leads to it only if there is no other.
-    if allocation?.isOnStandby == true { instance.isFailing = true }
+    if allocation?.isLastResort == true { instance.isFailing = true }
     if allocation?.clientStatus == .unknown { instance.host.isReachable = false }
     return instance
   }
