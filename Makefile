@@ -56,8 +56,14 @@ release: deps ## Build the programs for installation, in .build/dist
 tools: deps ## Build all programs with optimisation, side by side: also the bench, the simulator and the fuzzer
 	$(BUILD) $(RELEASE)
 
-test: export NOMADD_QUICK = $(if $(FILTER),,1)
-test: deps ## Run the quick tests; FILTER=GossipTests selects among all tests
+comma := ,
+UNKNOWN_SUITES = $(strip $(foreach name,$(subst $(comma), ,$(SUITE)), \
+  $(if $(wildcard Tests/$(name)/*Tests.swift Tests/*/$(name)/*Tests.swift),,$(name))))
+
+test: export NOMADD_QUICK = $(if $(SUITE)$(FILTER),,1)
+test: export NOMADD_SUITES = $(SUITE)
+test: deps ## Run the quick tests; SUITE=Gossip,Raft builds only what those need; FILTER=NAME selects tests
+	@$(if $(UNKNOWN_SUITES),echo "make test: no suite in Tests is named $(UNKNOWN_SUITES)" >&2; exit 2)
 	@$(BUILD) $(QUICK) --build-tests $(PROGRESS)
 	@$(if $(FILTER),$(SWIFT) test --skip-build $(QUICK) --filter '$(FILTER)',scripts/test.sh $(SCRATCH) quick)
 

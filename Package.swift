@@ -281,11 +281,6 @@ if Context.environment["NOMADD_QUICK"] == "1" {
   package.targets.removeAll { (slow + tools).contains($0.name) }
 }
 
-// `NOMADD_SUITES=Raft,Server` builds only those suites. A filter alone would still compile all of them.
-if let suites = Context.environment["NOMADD_SUITES"]?.split(separator: ",").map({ "\($0)Tests" }) {
-  package.targets.removeAll { $0.type == .test && !suites.contains($0.name) }
-}
-
 // The package manager rebuilds a target only when a direct dependency has changed, which leaves code behind that was
 // compiled for an old layout of a type further down. So every target names all that it reaches. They are listed from
 // the bottom up.
@@ -295,4 +290,15 @@ for target in package.targets where target.type != .system {
   for case .byNameItem(let name, _) in target.dependencies { names += [name] + reached[name, default: []] }
   reached[target.name] = Set(names).sorted()
   target.dependencies = Set(names).sorted().map { .byName(name: $0) }
+}
+
+// These suites run programs that they do not link.
+let suitesWithPrograms = ["SmokeTests", "EndToEndTests", "InteropTests"]
+
+// `make test SUITE=Raft,Server` keeps only what those suites reach. A filter alone would still compile everything.
+if let names = Context.environment["NOMADD_SUITES"], !names.isEmpty {
+  let suites = names.split(separator: ",").map { "\($0)Tests" }
+  let roots = suites + (suites.contains(where: suitesWithPrograms.contains) ? ["Product"] : [])
+  let needed = Set(roots + roots.flatMap { reached[$0, default: []] })
+  package.targets.removeAll { !needed.contains($0.name) }
 }

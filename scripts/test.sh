@@ -26,7 +26,12 @@ run_suite() {
   [ "$kind" = slow ] || selection=(--filter "^$suite\\.")
   for prefix in "${slow[@]}"; do
     [[ $prefix == "$suite".* ]] || continue
-    if [ "$kind" = slow ]; then selection+=(--filter "^\\Q$prefix\\E"); else selection+=(--skip "^\\Q$prefix\\E"); fi
+    if [ "$kind" = slow ]; then
+      selection+=(--filter "^\\Q$prefix\\E")
+    # A suite that is slow as a whole is in a quick build only because SUITE names it.
+    elif [ "$prefix" != "$suite." ]; then
+      selection+=(--skip "^\\Q$prefix\\E")
+    fi
   done
   # A test that exits the process leaves no closing line.
   if "${program[@]}" --no-parallel "${selection[@]}" >"$log" 2>&1 && grep -q '^✔ Test run with [1-9]' "$log"; then
