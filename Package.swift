@@ -267,6 +267,12 @@ for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 }
 
+// Warnings fail .ci/run but no build, because a newer compiler may have new ones.
+for target in package.targets where target.type != .system && target.swiftSettings == nil {
+  target.cSettings = [.enableWarning("all"), .enableWarning("extra")]
+  target.cxxSettings = [.enableWarning("all"), .enableWarning("extra")]
+}
+
 // A release has no planted bugs (Base/PlantedBugs.swift), unless `make sim-flaws` asks for them.
 let plantedBugs: BuildSettingCondition? =
   Context.environment["NOMADD_PLANTED_BUGS"] == "1" ? nil : .when(configuration: .debug)
