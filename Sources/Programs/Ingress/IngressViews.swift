@@ -62,7 +62,7 @@ extension OverviewView {
     ingressIndex != nil || jobs.contains { !($0.urls + $0.requestedURLs).isEmpty }
   }
 
-  /// The index of the catalog that the issuer's report describes; nil without an ingress, and from nomadd 0.2.0.
+  /// The index of the catalog that the issuer's report describes; nil without an ingress.
   var ingressIndex: UInt64? { json["IngressIndex"]?.integer.map { UInt64(clamping: $0) } }
 }
 

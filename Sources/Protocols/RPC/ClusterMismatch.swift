@@ -10,9 +10,8 @@ public struct ClusterMismatch: Hashable, Sendable {
   public var raftCluster: String
   /// The RPC addresses that the rejecting cluster's servers advertise.
   public var servers: [SocketAddress]
-  /// The members of `servers` that do not follow the rejecting leader. Nil from earlier versions, which do not send the
-  /// list.
-  public var absent: [SocketAddress]?
+  /// The members of `servers` that do not follow the rejecting leader.
+  public var absent: [SocketAddress]
 
   /// The key in the MessagePack map of a request or reply.
   public static let field: StaticString = "ClusterID"
@@ -22,7 +21,7 @@ public struct ClusterMismatch: Hashable, Sendable {
   private static let raftPrefix = "raft="
   private static let absentPrefix = "absent="
 
-  public init(cluster: String, raftCluster: String = "", servers: [SocketAddress], absent: [SocketAddress]? = nil) {
+  public init(cluster: String, raftCluster: String = "", servers: [SocketAddress], absent: [SocketAddress]) {
     self.cluster = cluster
     self.raftCluster = raftCluster
     self.servers = servers
@@ -36,17 +35,17 @@ public struct ClusterMismatch: Hashable, Sendable {
     let words = error[start...].split(separator: " ").map(String.init)
     guard let cluster = words.first else { return nil }
     let raftCluster = words.first { $0.hasPrefix(Self.raftPrefix) }?.dropFirst(Self.raftPrefix.count) ?? ""
-    let absent = words.first { $0.hasPrefix(Self.absentPrefix) }?.dropFirst(Self.absentPrefix.count)
+    let absent = words.first { $0.hasPrefix(Self.absentPrefix) }?.dropFirst(Self.absentPrefix.count) ?? ""
     self.init(
       cluster: cluster, raftCluster: String(raftCluster), servers: words.dropFirst().compactMap { SocketAddress($0) },
-      absent: absent?.split(separator: ",").compactMap { SocketAddress(String($0)) })
+      absent: absent.split(separator: ",").compactMap { SocketAddress(String($0)) })
   }
 
   /// The error as it is sent.
   public var text: String {
     let raft = raftCluster.isEmpty ? [] : [Self.raftPrefix + raftCluster]
     var words: [String] = [Self.prefix, cluster] + servers.map(\.description) + raft
-    if let absent { words.append(Self.absentPrefix + absent.map(\.description).joined(separator: ",")) }
+    words.append(Self.absentPrefix + absent.map(\.description).joined(separator: ","))
     return words.joined(separator: " ")
   }
 }

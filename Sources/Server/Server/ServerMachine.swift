@@ -194,9 +194,6 @@ public struct ServerMachine {
     return directives
   }
 
-  /// Whether Raft has anything for `takeStorage()`.
-  public var hasStorage: Bool { !core.region.raft.storage.isEmpty }
-
   /// Removes and returns the events since the last call, oldest first.
   public mutating func takeEvents() -> [ServerEvent] {
     if core.events.isEmpty { return [] }

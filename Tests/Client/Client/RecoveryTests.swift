@@ -33,8 +33,11 @@ import Wire
 
   @Test func `a client does not return to the lost servers while the recovered one is away`() {
     loseMajority()
-    // Machines that were suspended have not noticed that server 1 has left them.
-    for server in others { server.list = [1, 2, 3] }
+    // Machines that were suspended still list server 1, although it does not follow them.
+    for server in others {
+      server.list = [1, 2, 3]
+      server.absent = [1]
+    }
     let polls = others.map { $0.count(.nodeGetClientAllocations) }
     world.kill(1)
     world.run(.minutes(30))
@@ -117,10 +120,7 @@ import Wire
   @Test func `it returns through any server once their leader says that the recovered one follows it`() {
     loseMajority()
     world.kill(1)
-    for server in others {
-      server.list = [1, 2, 3]
-      server.absent = []
-    }
+    for server in others { server.list = [1, 2, 3] }
     world.run(.minutes(5))
     #expect(world.client.persisted.raftCluster == "first")
   }

@@ -237,8 +237,8 @@ final class FakeServer {
   var knowsNode = false
   /// The Raft cluster ID of a nomadd server, which compares it. Empty for a server that names no cluster.
   var raftCluster = ""
-  /// The servers of `list` that do not follow its leader; nil for a version that does not say so.
-  var absent: [Int]?
+  /// The servers of `list` that do not follow its leader.
+  var absent: [Int] = []
   /// Error strings to answer with, by method.
   var errors: [RPCMethod: String] = [:]
   /// Replies to give, by method.
@@ -305,8 +305,7 @@ final class FakeServer {
     let key = "\(ClusterMismatch.raftField)".packed
     if !raftCluster.isEmpty, body.contains(key), !body.contains(key + raftCluster.packed) {
       let refusal = ClusterMismatch(
-        cluster: "state", raftCluster: raftCluster, servers: list.map(World.address), absent: absent?.map(World.address)
-      )
+        cluster: "state", raftCluster: raftCluster, servers: list.map(World.address), absent: absent.map(World.address))
       return rpc.fail(id, error: refusal.text, at: now, effects: &effects)
     }
     if let reply = replies[method] { return rpc.respond(to: id, at: now, effects: &effects) { reply.pack(into: &$0) } }

@@ -49,8 +49,7 @@ import Workload
     #expect(replies.last?.progress.files == [order.image.files[1]])
   }
 
-  /// A holder of version 0.2.0 sends as much as it may.
-  @Test(arguments: [true, false]) func `a fetch reads ahead, and asks for no byte twice`(obeysCount: Bool) throws {
+  @Test func `a fetch reads ahead, and asks for no byte twice`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     let (image, contents) = Self.image(layer: (0..<700_000).map(String.init).joined())
@@ -63,7 +62,7 @@ import Workload
       (reply.image, reply.holders) = (image, ["good"])
       guard !request.holder.isEmpty else { return answer(reply) }
       let rest = Array(contents[request.chunk.blob].utf8).dropFirst(request.chunk.offset)
-      reply.data = Array(rest.prefix(obeysCount ? request.chunk.count : ImageChunk.bytesMax))
+      reply.data = Array(rest.prefix(request.chunk.count))
       sentBytes += reply.data.count
       open += 1
       mostOpen = max(mostOpen, open)
@@ -77,7 +76,7 @@ import Workload
     tasks.start({ try await store.provide(image.reference) }, completion: { result = $0 })
     #expect(host.wait { result != nil })
     #expect(try result?.get() == image)
-    #expect(sentBytes == image.blobs.map(\.size).reduce(0, +) && (mostOpen > 1) == obeysCount)
+    #expect(sentBytes == image.blobs.map(\.size).reduce(0, +) && mostOpen > 1)
   }
 
   @Test func `an image is fetched past bad holders, and then needs no leader while it is whole`() throws {

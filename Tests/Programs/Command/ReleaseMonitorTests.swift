@@ -36,7 +36,7 @@ import Testing
     let agent = ScriptedAgent([
       "/v1/var/p": ["Path": "p", "ModifyIndex": 5, "Items": ["MAIL": "a", "MAIL__2": "b", "MAIL_TO": "c"]],
       "/v1/var/p?cas=5": ["Path": "p", "ModifyIndex": 10], "/v1/evaluation/e": ["CreateIndex": 20],
-      "/v1/job/app/rolling-restart?group=web": ["Groups": ["web"], "EvalID": "e"],
+      "/v1/job/app/rolling-restart?group=web": ["EvalID": "e"],
     ])
     agent.answers["/v1/job/app"] = Self.job(Int64(statuses.count))
     agent.answers["/v1/job/app/versions"] = ["Versions": [Self.job(2), Self.job(1)]]

@@ -18,7 +18,10 @@ extension LoneServer {
   ) throws -> JSONObject {
     var attributes: JSONObject = ["kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "2.0.5"]
     for member in more.members { attributes[member.name] = member.value }
-    if isOurs { attributes[NodeAttribute.nomaddMarker.name] = "1" }
+    if isOurs {
+      attributes[NodeAttribute.nomaddMarker.name] = "1"
+      attributes[VolumeOrder.probeAttribute.name] = "1"
+    }
     let resources: JSONValue = ["Cpu": ["CpuShares": 4000], "Memory": ["MemoryMB": 4000], "Disk": ["DiskMB": 10000]]
     let node: JSONValue = [
       "ID": Self.nodeID, "SecretID": Self.secret, "Name": "box", "Datacenter": "dc1", "Status": "ready",

@@ -11,13 +11,11 @@ private struct Copy {
   /// The polls of the sender that are unanswered, and the writes to the receiver.
   var open: [VolumeExchange.Call] = []
 
-  init(receiver: VolumeProgress = .started) {
+  init() {
     var (send, receive) = (VolumeOrder(), VolumeOrder())
     (send.verb, receive.verb) = (.send, .receive)
     exchange = VolumeExchange([send, receive])
-    for (call, reply) in zip(exchange.takeCalls(at: now), [.started, receiver]) {
-      exchange.handle(reply, to: call.ticket, at: now)
-    }
+    for call in exchange.takeCalls(at: now) { exchange.handle(VolumeProgress(), to: call.ticket, at: now) }
   }
 
   mutating func takeCalls() { open += exchange.takeCalls(at: now).filter { $0.ticket.side == 0 } }
@@ -49,11 +47,6 @@ private struct Copy {
   @Test func `small chunks say nothing about the link`() {
     var copy = Copy()
     #expect(copy.run(calls: 200, timeOfChunk: .milliseconds(1), bytes: 100) == 4)
-  }
-
-  @Test func `a node that cannot put chunks in order gets one at a time`() {
-    var copy = Copy(receiver: VolumeProgress())
-    #expect(copy.run(calls: 200, timeOfChunk: .milliseconds(1)) == 1)
   }
 
   @Test func `a slow receiver holds the sender back, and a copy succeeds only on both nodes`() throws {

@@ -86,7 +86,7 @@ final class VirtualVolumes {
     switch order.verb {
     case .backup, .restore, .measure, .send, .receive:
       try start(order)
-      return .started
+      return VolumeProgress()
     case .poll: return try proceed(worker(of: order))
     case .write:
       let worker = try worker(of: order)

@@ -153,11 +153,7 @@ extension Heartbeats {
     if isPredecessor(other, core) {
       // Lost servers that restart still list the recovered server, so it counts only if it follows their leader. The
       // responding address proves less, since a load balancer gives all servers the same address.
-      if let absent = other.absent {
-        otherServers.removeAll(where: absent.contains)
-      } else if address != acceptedAt, !core.persisted.servers.contains(address) {
-        return nil
-      }
+      otherServers.removeAll(where: other.absent.contains)
     }
     // Without most of its addresses, the old cluster cannot have a quorum.
     let hasTakenOver = core.persisted.servers.count(where: otherServers.contains) * 2 > core.persisted.servers.count

@@ -229,7 +229,6 @@ extension Heartbeats {
     joinDeadline = nil
     core.isBanned = false
     hasAcceptedSessions = true
-    acceptedAt = address
     hints = []
     core.status.nodeCount = max(0, Int(response.numNodes))
     // The answer may be older than a push that overtook it.

@@ -32,8 +32,6 @@ struct Heartbeats: Sendable {
   var lostRegistrations = 0
   /// The start of the first round that has failed since a server last accepted the node.
   var failingSince: Instant?
-  /// The address at which a server last accepted the node. Behind NAT this is none of the advertised addresses.
-  var acceptedAt: SocketAddress?
   /// How often servers have refused the node's secret since it was last accepted.
   var secretRefusals = 0
   /// When `retry_max` is exhausted; nil once a server has answered.

@@ -274,7 +274,7 @@ public final class VolumeWorkers {
           [unowned self] in answer($0, about: order)
         }
         links[id] = link
-        var progress = VolumeProgress.started
+        var progress = VolumeProgress()
         if order.verb == .receive { progress.offer = runner.directLinks.offer(opened: link.connect) }
         completion(.success(progress))
       } catch {

@@ -61,9 +61,9 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   /// For `probe`: the ways to another node, each as `HOST:PORT`.
   public var addresses: [String] = []
 
-  /// Marks a client that knows `probe`.
+  /// Marks a client that knows `probe`, and puts the chunks of a copy in order.
   public static let probeAttribute = NodeAttribute("nomadd.probes", "1")
-  /// Marks a client that knows `companions`.
+  /// Every client knows `companions`, but a leader that is not yet upgraded names them only to one with this mark.
   public static let companionsAttribute = NodeAttribute("nomadd.volume_sets", "1")
 
   public init() {}
@@ -102,8 +102,6 @@ public struct VolumeProgress: Record, Hashable, Sendable {
   public var data: [UInt8] = []
   /// Counts a worker's replies with `data` or a `result` from 1, because they may overtake each other.
   public var chunkNumber = 0
-  /// After the start of a worker: it numbers its chunks, and puts those that it gets in order. Version 0.2.0 does not.
-  public var numbersChunks = false
   /// After the start of `receive`: the way that does not lead through the leader.
   public var offer: DirectOffer?
   /// How many bytes have been sent that way since the last reply.
@@ -127,13 +125,6 @@ public struct VolumeProgress: Record, Hashable, Sendable {
       field("Path", &path)
       field("FormerPath", &formerPath)
     }
-  }
-
-  /// The reply to an order that has started a worker.
-  public static var started: Self {
-    var progress = Self()
-    progress.numbersChunks = true
-    return progress
   }
 
   public init() {}
@@ -160,7 +151,6 @@ public struct VolumeProgress: Record, Hashable, Sendable {
     field("Companions", &companions, .omitEmpty)
     field("Data", &data)
     field("ChunkNumber", &chunkNumber, .sparse)
-    field("NumbersChunks", &numbersChunks, .sparse)
     field("Offer", &offer, .sparse)
     field("DirectBytes", &directBytes, .sparse)
     field("HasChanged", &hasChanged, .sparse)

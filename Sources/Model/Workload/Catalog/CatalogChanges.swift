@@ -20,7 +20,7 @@ public struct CatalogChangesQuery: Record, Sendable {
 public struct CatalogChanges: Record, Sendable {
   /// False in the reply of a server that has taken the query for an ordinary one.
   public var isSupported = false
-  /// Equal to `isSupported`. Clients of nomadd 0.2.0 take edits only if it is set.
+  /// Equal to `isSupported`. Without it, a client that is not yet upgraded drops all peers of its private network.
   public var supportsEdits = false
   /// Oldest first.
   public var edits: [Encoded<CatalogEdit>] = []

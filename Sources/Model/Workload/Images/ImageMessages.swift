@@ -6,7 +6,7 @@ public struct ImageChunk: Record, Hashable, Sendable {
   /// An index into `PushedImage.blobs`.
   public var blob = 0
   public var offset = 0
-  /// How many bytes a read asks for. Zero means `bytesMax`, which is also what version 0.2.0 sends.
+  /// How many bytes a read asks for. Zero means `bytesMax`.
   public var count = 0
   /// A read asks for a `DirectOffer` of the blob's bytes after this chunk.
   public var wantsOffer = false

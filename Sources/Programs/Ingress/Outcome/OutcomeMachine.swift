@@ -12,7 +12,7 @@ struct ProxyState {
   var handshakes: [Probe: (isServed: Bool, time: Int64)] = [:]
   /// The routers by namespace, and by name in lower case. The value is Traefik's error, and empty if the router works.
   var routers: [String: [String: String]] = [:]
-  /// Where each router sends requests, by namespace and name. A proxy of nomadd 0.2.0 does not tell.
+  /// Where each router sends requests, by namespace and name.
   var servers: [String: [String: [String]]] = [:]
   /// By namespace, the claims that the proxy was last seen to serve.
   var served: [String: [NameClaim]] = [:]

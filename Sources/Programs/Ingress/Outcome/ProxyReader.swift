@@ -132,6 +132,7 @@ struct ProxyReader {
       let found = response.value?.list(of: TraefikServiceView.self) ?? []
       return Dictionary(found.flatMap { service in service.routers.map { ($0, service.servers) } }) { $0 + $1 }
     } catch let error as ClientError where error.status == 404 {
+      // A proxy keeps running through an upgrade, and may lack this route until `nomad ingress update`.
       return [:]
     }
   }

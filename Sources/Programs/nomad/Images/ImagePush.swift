@@ -29,8 +29,7 @@ struct ImagePush {
         var progress = try announce(body)
         if progress.missing.isEmpty { return progress }
         for (blob, offset) in progress.missing where image.blobs.indices.contains(blob) {
-          // A node of version 0.2.0 refuses a chunk that overtakes another, so later attempts wait for each.
-          let isPipelined = attempt == 0 && image.blobs[blob].size > ImageChunk.bytesMax
+          let isPipelined = image.blobs[blob].size > ImageChunk.bytesMax
           try upload(blob, from: max(0, offset), to: progress.holders.first ?? "", isPipelined: isPipelined)
         }
         progress = try announce(body)
@@ -42,6 +41,7 @@ struct ImagePush {
         call.system.pause(1000 << attempt)
       }
     }
+    call.console.printHint("If 'nomad node status' shows a host with an older nomadd, upgrade it.")
     throw failure
   }
 

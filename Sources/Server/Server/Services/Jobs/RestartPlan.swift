@@ -9,13 +9,10 @@ struct RestartPlan: Record, Sendable {
   var refusal = ""
   /// Warnings about the requests and the data that the restart may lose.
   var warnings: [String] = []
-  /// The groups that were asked for. The command of nomadd 0.2.0 restarts them only if they are repeated here.
-  var groups: [String] = []
 
   private static let warningsMax = 20
 
   mutating func declare(_ field: inout Fields) {
-    field("Groups", &groups, .sparse)
     field("Refusal", &refusal)
     field("Warnings", &warnings, .neverNil)
   }
@@ -63,7 +60,7 @@ struct RestartPlan: Record, Sendable {
   }
 
   private static func plan(for job: Job, groups: [String], in state: StateStore) -> RestartPlan {
-    if let refusal = refusal(of: job.key, in: state) { return RestartPlan(refusal: refusal, groups: groups) }
+    if let refusal = refusal(of: job.key, in: state) { return RestartPlan(refusal: refusal) }
     let running = Dictionary(grouping: state.allocations(of: job.key).filter(\.isRunning), by: \.groupName)
     var volumeCounts: [String: Int] = [:]
     for volume in state.hostVolumes where volume.config.namespace == job.key.namespace {
@@ -87,7 +84,7 @@ struct RestartPlan: Record, Sendable {
             + "block lacks sticky = true.")
       }
     }
-    return RestartPlan(warnings: Array(warnings.prefix(warningsMax)), groups: groups)
+    return RestartPlan(warnings: Array(warnings.prefix(warningsMax)))
   }
 
   /// A canary runs alongside the old allocations, so it can reuse neither their static ports nor their sticky disks.

@@ -21,7 +21,6 @@ struct VolumeExchange {
   private struct Side {
     let order: VolumeOrder
     var isStarted = false
-    var numbersChunks = false
     var offer: DirectOffer?
     /// A chunk counts from its poll until the other side has taken it.
     var chunksUnderWay = 0
@@ -47,9 +46,8 @@ struct VolumeExchange {
 
   /// The calls to make now. Pass each reply to `handle`, in any order.
   mutating func takeCalls(at now: Instant) -> [Call] {
-    let mayOvertake = sides.count == 2 && sides.allSatisfy(\.numbersChunks)
     for (index, side) in sides.enumerated() where side.outcome == nil && sides.allSatisfy(\.isStarted) {
-      while sides[index].chunksUnderWay < (mayOvertake ? side.window.size : 1) {
+      while sides[index].chunksUnderWay < (sides.count == 2 ? side.window.size : 1) {
         sides[index].chunksUnderWay += 1
         var poll = Self.order(.poll, like: side.order)
         if sides.count == 2 { poll.offer = sides[1 - index].offer }
@@ -75,7 +73,6 @@ struct VolumeExchange {
       if ticket.isFull { sides[side].window.record(now - ticket.since) }
     default:
       sides[side].isStarted = true
-      sides[side].numbersChunks = reply.numbersChunks
       sides[side].offer = reply.offer
       // An order that needs no worker is answered with its result.
       if reply.result != nil { sides[side].outcome = reply }

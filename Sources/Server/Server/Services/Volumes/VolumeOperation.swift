@@ -210,9 +210,7 @@ struct VolumeOperation {
       }
       return .tool(nil)
     }
-    guard !fromLeader, let target = plan.target.node.flatMap(state.node),
-      target.attribute(VolumeOrder.probeAttribute.name) != nil
-    else { return .tool(.success(.done)) }
+    guard !fromLeader, let target = plan.target.node.flatMap(state.node) else { return .tool(.success(.done)) }
     var order = VolumeOrder()
     (order.verb, order.nodeID, order.volume) = (.probe, "\(target.id)", plan.target.config)
     order.addresses = silent.addresses.map(\.description)

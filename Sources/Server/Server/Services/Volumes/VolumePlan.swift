@@ -71,11 +71,7 @@ struct VolumePlan {
     try self.init(alone: change, catalog, newID: newID, at: now)
     let state = catalog.state
     for id in change.companions { try add(id, to: change, catalog, at: now) }
-    if !companions.isEmpty, steps.contains(.adopt), let node = target.node.flatMap(state.node),
-      node.attribute(VolumeOrder.companionsAttribute.name) == nil
-    {
-      throw RequestError.invalid("\(node.name) cannot switch several volumes together; upgrade its nomadd")
-    }
+    try requireCurrentAgents(state)
     guard let withhold = steps.firstIndex(of: .withhold) else { return }
     try requireStoppableUsers(state)
     steps.insert(.awaitTurn, at: withhold)
@@ -83,6 +79,17 @@ struct VolumePlan {
     // The first spares a copy in vain. The second makes up for a release or a clean-up during a long copy.
     steps.insert(.pull, at: withhold)
     steps.insert(.pull, at: 0)
+  }
+
+  /// An older agent would mix up the chunks of a copy, and cannot probe.
+  private func requireCurrentAgents(_ state: StateStore) throws {
+    var ids: [NodeID?] = []
+    if steps.contains(.copy(.live)) { ids = [source, target.node] }
+    if steps.contains(.probeFromTarget) { ids = [target.node] }
+    for id in ids {
+      guard let node = id.flatMap(state.node), node.attribute(VolumeOrder.probeAttribute.name) == nil else { continue }
+      throw RequestError.invalid("the agent of \(node.name) is too old for this; upgrade its nomadd")
+    }
   }
 
   private mutating func add(_ id: String, to change: VolumeChange, _ catalog: BackupCatalog, at now: WallTime) throws {

@@ -63,14 +63,13 @@ extension [HostVolume] {
 }
 
 extension VolumeChange {
-  /// A backup also takes the rest of its volume's set, unless the node is too old for that.
+  /// A backup also takes the rest of its volume's set.
   func withCompanions(_ catalog: BackupCatalog) -> VolumeChange {
     guard action == .backup, volumeID != VolumeHistory.stateID else { return self }
     let ids = VolumeSets(in: catalog.state).companions(of: volumeID)
     var change = self
     change.companions = catalog.histories().filter {
       ids.contains($0.id) && !$0.isExcluded && $0.volume.state == HostVolume.ready
-        && $0.volume.node.flatMap(catalog.state.node)?.attribute(VolumeOrder.companionsAttribute.name) != nil
     }.map(\.id)
     return change
   }
