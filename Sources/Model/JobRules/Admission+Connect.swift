@@ -138,7 +138,7 @@ extension Admission {
   /// Six hexadecimal digits of FNV-1a, the same at each submission. Nomad's are other digits.
   private static func suffix(for check: CheckBlock) -> String {
     let bytes = [check.name, check.path, check.scheme].joined(separator: "\0").utf8
-    let hash = bytes.reduce(2_166_136_261 as UInt32) { ($0 ^ UInt32($1)) &* 16_777_619 }
+    let hash = FNV.hash32(bytes)
     return String(String(hash >> 8 | 1 << 24, radix: 16).dropFirst())
   }
 

@@ -348,13 +348,7 @@ public struct YamuxSession: Sendable {
   }
 
   private func lowerBound(_ id: UInt32) -> Int {
-    var low = 0
-    var high = streams.count
-    while low < high {
-      let middle = (low + high) / 2
-      if streams[middle].id < id { low = middle + 1 } else { high = middle }
-    }
-    return low
+    firstPosition(of: streams.count) { streams[$0].id >= id }
   }
 
   private mutating func insert(_ stream: YamuxStream) {

@@ -1,3 +1,4 @@
+import Base
 import MessagePack
 
 /// Tracks how many bytes of log entries follow an index, to within `step`. Only entries delivered since the start, or
@@ -34,12 +35,7 @@ struct LogSize {
   }
 
   private func total(through index: LogIndex) -> Int {
-    var low = 0
-    var high = totals.count
-    while low < high {
-      let middle = (low + high) / 2
-      if totals[middle].index <= index { low = middle + 1 } else { high = middle }
-    }
-    return low == 0 ? compacted : totals[low - 1].bytes
+    let next = firstPosition(of: totals.count) { totals[$0].index > index }
+    return next == 0 ? compacted : totals[next - 1].bytes
   }
 }

@@ -31,25 +31,17 @@ enum ComputedClass {
   /// Order-independent: each field is hashed separately (FNV-1a) and the hashes are summed.
   private struct ClassHasher {
     private(set) var hash: UInt64 = 0
-    private static let prime: UInt64 = 0x0000_0100_0000_01B3
 
     mutating func add(_ kind: Kind, _ name: String) { hash &+= Self.hash(kind, name) }
 
     mutating func add(_ kind: Kind, _ name: String, _ value: String) {
       // A non-text byte separates the two.
-      var fieldHash = (Self.hash(kind, name) ^ 0xFF) &* Self.prime
-      Self.mix(value, into: &fieldHash)
-      hash &+= fieldHash
+      let separated = FNV.hash64(CollectionOfOne<UInt8>(0xFF), from: Self.hash(kind, name))
+      hash &+= FNV.hash64(value.utf8, from: separated)
     }
 
     private static func hash(_ kind: Kind, _ name: String) -> UInt64 {
-      var fieldHash = (0xCBF2_9CE4_8422_2325 ^ UInt64(kind.rawValue)) &* prime
-      mix(name, into: &fieldHash)
-      return fieldHash
-    }
-
-    private static func mix(_ text: String, into fieldHash: inout UInt64) {
-      for byte in text.utf8 { fieldHash = (fieldHash ^ UInt64(byte)) &* prime }
+      FNV.hash64(name.utf8, from: FNV.hash64(CollectionOfOne(kind.rawValue)))
     }
   }
 }

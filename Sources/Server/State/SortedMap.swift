@@ -1,3 +1,5 @@
+import Base
+
 /// Values in the order of their keys, so that lists and snapshots need no sorting and are the same on every server.
 /// They are stored in small sorted chunks: a lookup is O(log n), and an insertion shifts at most one chunk. A copy
 /// shares the chunks, and a later change duplicates only one of them.
@@ -109,18 +111,6 @@ struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable {
     let entries = chunks[chunk]
     return (chunk, firstPosition(of: entries.count) { !(entries[$0].key < key) })
   }
-}
-
-/// Binary search for the first position in `0 ..< count` from which on `isReached` holds; `count` if there is none.
-@inlinable @inline(__always)
-public func firstPosition(of count: Int, where isReached: (Int) -> Bool) -> Int {
-  var low = 0
-  var high = count
-  while low < high {
-    let middle = (low + high) / 2
-    if isReached(middle) { high = middle } else { low = middle + 1 }
-  }
-  return low
 }
 
 extension SortedMap: Equatable where Value: Equatable {

@@ -1,3 +1,5 @@
+import Base
+
 /// Values by name, sorted by name: no decision depends on hash order, and small maps stay small.
 ///
 /// Inlinable throughout: without it every access from another module searches for the type's metadata, which was a
@@ -64,13 +66,7 @@
   /// The index or insertion point of the name. Peers send most maps sorted, so the end is checked first.
   @inlinable func position(of name: String) -> Int {
     guard !pairs.isEmpty, name <= pairs[pairs.count - 1].name else { return pairs.count }
-    var low = 0
-    var high = pairs.count
-    while low < high {
-      let middle = (low + high) / 2
-      if pairs[middle].name < name { low = middle + 1 } else { high = middle }
-    }
-    return low
+    return firstPosition(of: pairs.count) { pairs[$0].name >= name }
   }
 }
 

@@ -77,11 +77,11 @@ def stopping(options, node):
     ends(node, "api", 0)
     held = hold("api", 1)
     for _ in range(2):
-        expect_in(restart(options, node, "api", status=1), "The restart has not finished: Failed")
+        expect_in(restart(options, node, "api", status=1), "has failed (")
         says(node, "api", "The rolling restart has stopped.", "code 7", "nomad restart api")
         eventually(lambda: expect(versions(node, "api"), [1, 0]))
     held.unlink()
-    expect_in(restart(options, node, "api"), "restarted successfully")
+    expect_in(restart(options, node, "api"), " is running.")
     is_green(node, "api")
 
 
@@ -91,7 +91,7 @@ def single(options, node):
     deploy(node, "db", 1)
     deploy(node, "edge", 1, top='type = "system"\nupdate { min_healthy_time = "1s" }')
     for name in ("db", "edge"):
-        expect_in(restart(options, node, name), "Warning: Group app has one instance", "restarted successfully")
+        expect_in(restart(options, node, name), "Warning: Group app has one instance", " is running.")
         expect(versions(node, name), [1])
     wait("the audit line", lambda: any("Nomadd.RestartJob" in line and '"db"' in line
                                        for line in (node.data / "audit/audit.log").read_text().splitlines()))
@@ -154,7 +154,7 @@ def warnings(options, node):
 def with_canary(options, node):
     """It promotes its own canary, and never spreads a version whose canary was turned down"""
     text = deploy(node, "blog", 1, canaries=1)
-    expect_in(restart(options, node, "blog"), "has no shutdown_delay", "restarted successfully")
+    expect_in(restart(options, node, "blog"), "has no shutdown_delay", " is running.")
     run(node, text.replace("sleep 2", "sleep 1"))
     ends(node, "blog", 2, "running")
     node.ask(f"deployment/fail/{deployment(node, 'blog')['ID']}", {})

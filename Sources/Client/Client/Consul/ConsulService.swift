@@ -214,9 +214,7 @@ struct ConsulService: Hashable, Sendable {
 
   /// FNV-1a, without the sign.
   private static func checksum(_ text: String) -> Int {
-    let offsetBasis: UInt64 = 0xCBF2_9CE4_8422_2325
-    let prime: UInt64 = 0x100_0000_01B3
-    return Int(text.utf8.reduce(offsetBasis) { hash, byte in (hash ^ UInt64(byte)) &* prime } >> 1)
+    Int(FNV.hash64(text.utf8) >> 1)
   }
 
   /// Empty fields are omitted, because older agents reject unknown fields.

@@ -41,8 +41,7 @@ struct ContainerRequest {
     let rest = task.drop { !isAlphanumeric($0) }
     let plain = String(rest.map { each -> Character in isAlphanumeric(each) || ".-".contains(each) ? each : "_" })
     guard plain != task else { return "\(plain)-\(id.allocation)" }
-    // 32-bit FNV-1a.
-    let checksum = task.utf8.reduce(0x811C_9DC5 as UInt32) { hash, byte in (hash ^ UInt32(byte)) &* 0x100_0193 }
+    let checksum = FNV.hash32(task.utf8)
     return "\(plain.isEmpty ? "task" : plain).\(String(checksum, radix: 16))-\(id.allocation)"
   }
 

@@ -15,10 +15,8 @@ struct ImageVolume: Hashable {
   private static let prefix = "nomadd_"
 
   init(at path: String, of task: TaskID) {
-    // 64-bit FNV-1a. It has to tell apart only the volumes of one allocation.
-    let checksum = "\(task.task):\(path)".utf8.reduce(0xCBF2_9CE4_8422_2325 as UInt64) { hash, byte in
-      (hash ^ UInt64(byte)) &* 0x100_0000_01B3
-    }
+    // It has to tell apart only the volumes of one allocation.
+    let checksum = FNV.hash64("\(task.task):\(path)".utf8)
     name = "\(Self.prefix)\(task.allocation)_\(String(checksum, radix: 16))"
     self.path = path
   }

@@ -40,14 +40,9 @@ struct SourceText: Sendable {
 
   func position(_ offset: Int) -> (line: Int, column: Int) {
     let offset = min(max(offset, lineStarts[0]), bytes.count)
-    var low = 0
-    var high = lineStarts.count
-    while high - low > 1 {
-      let middle = (low + high) / 2
-      if lineStarts[middle] <= offset { low = middle } else { high = middle }
-    }
-    let column = String(decoding: bytes[lineStarts[low]..<offset], as: UTF8.self).count
-    return (low + firstLine, column + (low == 0 ? firstColumn : 1))
+    let line = firstPosition(of: lineStarts.count) { lineStarts[$0] > offset } - 1
+    let column = String(decoding: bytes[lineStarts[line]..<offset], as: UTF8.self).count
+    return (line + firstLine, column + (line == 0 ? firstColumn : 1))
   }
 
   static let byteOrderMark: [UInt8] = [0xEF, 0xBB, 0xBF]

@@ -1,3 +1,5 @@
+import Base
+
 /// The result of evaluating an expression.
 indirect enum Value: Hashable, Sendable {
   /// The value of an expression whose error has already been reported.
@@ -90,12 +92,7 @@ indirect enum Value: Hashable, Sendable {
 extension Array where Element == Value.Member {
   subscript(name: String) -> Value? {
     // Sorted by name, for binary search.
-    var low = 0
-    var high = count
-    while low < high {
-      let middle = (low + high) / 2
-      if self[middle].name < name { low = middle + 1 } else { high = middle }
-    }
-    return low < count && self[low].name == name ? self[low].value : nil
+    let index = firstPosition(of: count) { self[$0].name >= name }
+    return index < count && self[index].name == name ? self[index].value : nil
   }
 }

@@ -26,24 +26,11 @@ struct ZoneRules: Sendable {
   var yearly: POSIXZoneRule?
 
   func period(at time: Int64) -> Period {
-    let index = changes.partitioningIndex { $0.time > time }
+    let index = firstPosition(of: changes.count) { changes[$0].time > time }
     if index == changes.count, let yearly { return yearly.period(at: time) }
     return Period(
       offset: index == 0 ? firstOffset : changes[index - 1].offset,
       end: index < changes.count ? changes[index].time : .max)
-  }
-}
-
-extension Array {
-  /// The first index whose element satisfies the predicate; all later elements must satisfy it too.
-  fileprivate func partitioningIndex(where predicate: (Element) -> Bool) -> Int {
-    var low = 0
-    var high = count
-    while low < high {
-      let middle = (low + high) / 2
-      if predicate(self[middle]) { high = middle } else { low = middle + 1 }
-    }
-    return low
   }
 }
 

@@ -1,3 +1,4 @@
+import Base
 import Wire
 
 /// A part of the service catalog, as clients replicate it for DNS, the Consul-compatible API and the private network.
@@ -76,7 +77,7 @@ public struct CatalogShard: Record, Hashable, Sendable {
 
   /// 64-bit FNV-1a, which is the same in every process.
   public static func hash(_ text: String, seed: UInt64 = 0) -> UInt64 {
-    text.utf8.reduce(0xCBF2_9CE4_8422_2325 ^ seed) { hash, byte in (hash ^ UInt64(byte)) &* 0x100_0000_01B3 }
+    FNV.hash64(text.utf8, from: FNV.basis ^ seed)
   }
 }
 

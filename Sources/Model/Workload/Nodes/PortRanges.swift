@@ -1,3 +1,5 @@
+import Base
+
 /// A port list as nodes report it: `22,80,8500-8600`.
 public struct PortRanges: Hashable, Sendable {
   /// Both ends are included; a single port is a range of one. The ranges are sorted and do not overlap.
@@ -27,12 +29,7 @@ public struct PortRanges: Hashable, Sendable {
 
   /// Whether any range has the port. The search is binary, since the scheduler may ask about every port.
   public func contains(_ port: Int) -> Bool {
-    var low = 0
-    var high = ranges.count
-    while low < high {
-      let middle = (low + high) / 2
-      if ranges[middle].upperBound < port { low = middle + 1 } else { high = middle }
-    }
-    return low < ranges.count && ranges[low].contains(port)
+    let index = firstPosition(of: ranges.count) { ranges[$0].upperBound >= port }
+    return index < ranges.count && ranges[index].contains(port)
   }
 }

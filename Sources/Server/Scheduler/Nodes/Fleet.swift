@@ -1,3 +1,4 @@
+import Base
 import Workload
 
 /// All nodes as the scheduler reads them: flat arrays with one entry per node, sorted by ID.
@@ -120,13 +121,7 @@ public struct Fleet: Sendable {
   }
 
   private func lowerBound(_ id: RecordID<NodeProfile>) -> Int {
-    var low = 0
-    var high = ids.count
-    while low < high {
-      let middle = (low + high) / 2
-      if ids[middle] < id { low = middle + 1 } else { high = middle }
-    }
-    return low
+    firstPosition(of: ids.count) { ids[$0] >= id }
   }
 
   private mutating func setUsed(_ amounts: ScalarResources, at slot: Int) {

@@ -119,12 +119,7 @@ struct PlacementSearch {
 
   /// The node's position among the candidates, by binary search; nil if it is not feasible.
   func index(of slot: Int) -> Int? {
-    var low = 0
-    var high = slots.count
-    while low < high {
-      let middle = (low + high) / 2
-      if slots[middle] < slot { low = middle + 1 } else { high = middle }
-    }
-    return low < slots.count && slots[low] == slot ? low : nil
+    let index = firstPosition(of: slots.count) { slots[$0] >= slot }
+    return index < slots.count && slots[index] == slot ? index : nil
   }
 }
