@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Provides the optimised programs for tests, and compiles them only if this machine has not yet compiled the same
-# sources with the same flags, toolchain and libraries. Under SCRATCH (.build) it fills these folders:
+# sources with the same flags, toolchain and libraries. Under SCRATCH (.build) it fills these:
 #
 #   dist              as `make release` does
 #   cached/symbols    nomadd with its symbols, nomad-bench, nomad-fuzz and nomad-simulate
 #   cached/portable   what scripts/portable.sh makes
+#   cached/build.log  the output of the build, with its warnings
 #
 # It copies nothing into SCRATCH/optimised, from which `make packages` links. So no package comes from the cache.
 set -euo pipefail
@@ -53,8 +54,9 @@ if restore; then
 fi
 
 # One build of all programs keeps every core busy to its end; the release then only strips them.
-make tools release
+make tools release 2>&1 | tee "$scratch/release.log"
 rm -rf "$scratch/cached"
+install -D -m 644 "$scratch/release.log" "$scratch/cached/build.log"
 install -D -t "$scratch/cached/symbols" "$scratch"/optimised/release/{nomadd,nomad-bench,nomad-fuzz,nomad-simulate}
 scripts/portable.sh "$scratch/optimised" "$scratch/cached/portable"
 

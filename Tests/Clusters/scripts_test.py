@@ -11,6 +11,7 @@ pytestmark = marks.core
 # It notes each build, and its programs are one that `strip` accepts.
 SWIFT = """[ "$1" = build ] || exec echo "Swift version ${VERSION:-6.3}"
 echo build >>../builds
+echo "Sources/a.swift:1:1: warning: planted"
 for name in nomadd nomadd-entrypoint nomad nomad-bench nomad-fuzz nomad-simulate; do
   install -D /bin/true .build/optimised/release/$name
 done"""
@@ -72,12 +73,14 @@ def test_the_same_sources_are_compiled_once():
     def compiles(change="true", **variables):
         """Whether a fresh clone with this change, at a new path, compiles."""
         folder = clone(f"clone{len(list(home.glob('clone*')))}", "Makefile", "Package.swift", "CLibUV/shim.h", *(
-            f"scripts/{name}" for name in "cached-release.sh packages.txt function-order.list portable.c".split()))
+            f"scripts/{name}" for name in (
+                "cached-release.sh", "no-warnings.sh", "packages.txt", "function-order.list", "portable.c")))
         for name, text in {"deps": "", "check-symbols": "", "portable": 'install -D /bin/true "$2/nomadd"'}.items():
             write_program(folder / f"scripts/{name}.sh", text)
         builds.unlink(missing_ok=True)
         run(folder, f"""mkdir Sources Tools Tests; echo a >Sources/a.swift; {change}; scripts/cached-release.sh
             cd .build; dist/nomad; cached/symbols/nomad-simulate; cached/portable/nomadd""", **variables)
+        expect_in(run(folder, "! scripts/no-warnings.sh .build/cached/build.log"), "warning: planted")
         # `make packages` links what is in there.
         expect((folder / ".build/optimised").exists(), builds.exists())
         return builds.exists()
