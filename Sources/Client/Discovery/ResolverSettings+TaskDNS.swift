@@ -5,7 +5,7 @@ extension ResolverSettings {
   /// The `resolv.conf` of a task whose name server is its client, at `address`. These settings are the host's.
   ///
   /// The file names no other server. musl, nginx and others ask all that are listed, which would send the names of
-  /// services out of the cluster, and they believe the first "no such name" (findings/musl-resolver-race.sh).
+  /// services out of the cluster, and they believe the first "no such name", from whichever server.
   public func taskFile(nameServer address: IPAddress, job: JobKey) -> String {
     var lines = ["nameserver \(address)"]
     lines.append(

@@ -1,7 +1,7 @@
 """One secured cluster of x86-64 agents and of arm64 agents under qemu-aarch64. scripts/arm.sh builds and runs it.
 
-The driver `exec` is left out. Its hook enters the task's mounts, which the emulator cannot: see
-findings/qemu-user-cannot-enter-mounts.sh.
+The driver `exec` is left out. Its hook enters the task's mounts, which the emulator cannot: qemu-user has a thread of
+its own, and Linux refuses setns to a process whose threads share their root directory.
 """
 import json
 import os

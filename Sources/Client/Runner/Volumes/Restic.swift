@@ -196,6 +196,8 @@ public struct Restic {
   }
 
   /// It takes no lock, so that a repository which is locked or read-only still serves in an emergency.
+  /// `directory` should be empty: over existing hard links, restic 0.18.1 can write wrong data, which only `--verify`
+  /// notices.
   ///
   /// If this restic writes the holes of sparse files, `requireRoom` first gets the size of all files in bytes.
   func restore(_ id: String, into directory: String, requireRoom: (Int64) throws -> Void) throws {

@@ -28,7 +28,7 @@ class Server(http.server.ThreadingHTTPServer):
     server_bind = http.server.socketserver.TCPServer.server_bind
 Server(("127.0.0.1", 9001), Handler).serve_forever()
 """
-# With -sidecar-for it would try to bind the host's address (findings/consul-proxy-ignores-bind-address.sh).
+# With -sidecar-for it would try to bind the host's address, whatever `bind_address` says.
 SIDECAR = ("exec consul connect proxy -http-addr ${{meta.consul}} -service {name} -service-addr 127.0.0.1:9001 "
            "-listen 0.0.0.0:$NOMAD_PORT_connect_proxy_{name} "
            "$(test -z $NOMAD_UPSTREAM_PORT_api || echo -upstream api:$NOMAD_UPSTREAM_PORT_api)")

@@ -161,7 +161,7 @@ def the_node_says_that_it_runs_connect(mesh):
 
 @SHARED.add
 def sidecars_carry_traffic_unless_an_intention_denies_it(mesh):
-    # With -sidecar-for, Consul's proxy cannot listen in a bridge: findings/consul-proxy-ignores-bind-address.sh.
+    # With -sidecar-for, the proxy of Consul 1.7.3 ignores `bind_address`, so it cannot listen in a bridge.
     listens = "-service count-api -service-addr 127.0.0.1:9001 -listen :${NOMAD_PORT_connect_proxy_count_api}"
     mesh.submit_with_proxy("count-api", EXPOSE, listens, f"busybox httpd -f -p 127.0.0.1:9001 -h {page('')}")
     mesh.submit_with_proxy("web", UPSTREAM, "-sidecar-for _nomad-task-${NOMAD_ALLOC_ID}-group-g-web-9001",

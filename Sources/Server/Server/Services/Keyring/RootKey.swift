@@ -66,6 +66,7 @@ struct RootKey {
     Exported(metadata: metadata, key: cipher.key, signingKey: signingKey?.encoded ?? [])
   }
 
+  /// EdDSA is faster, but Nomad 1.11.3 verifies it only under a root key that has no RSA part.
   var signingAlgorithm: String { signingKey == nil ? "EdDSA" : "RS256" }
 
   func sign(_ messages: [[UInt8]]) -> [[UInt8]]? {
