@@ -18,7 +18,7 @@ import Wire
       try text.write(to: Self.document, atomically: true, encoding: .utf8)
     }
     let written = try String(contentsOf: Self.document, encoding: .utf8)
-    #expect(written == text, "run UPDATE=1 make test FILTER=RouteTableTests")
+    #expect(written == text, "run UPDATE=1 make test SUITE=API FILTER=RouteTableTests")
   }
 
   @Test func `no row is hidden by an earlier one`() throws {

@@ -78,7 +78,7 @@ import Testing
       try text.write(to: page, atomically: true, encoding: .utf8)
     }
     let isCurrent = try String(contentsOf: page, encoding: .utf8) == text
-    #expect(isCurrent, "run UPDATE=1 make test FILTER=SettingTableTests")
+    #expect(isCurrent, "run UPDATE=1 make test SUITE=Configuration")
   }
 
   private static let introduction = """

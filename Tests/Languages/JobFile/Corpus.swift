@@ -82,7 +82,7 @@ enum Corpus {
       try text.write(to: file, atomically: true, encoding: .utf8)
     }
     let isCurrent = try String(contentsOf: file, encoding: .utf8) == text
-    #expect(isCurrent, "run UPDATE=1 make test FILTER=JobFileTests, and read the changes of \(name)")
+    #expect(isCurrent, "run UPDATE=1 make test SUITE=JobFile, and read the changes of \(name)")
   }
 }
 

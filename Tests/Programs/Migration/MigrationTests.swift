@@ -185,7 +185,7 @@ import Testing
       return try (String(text[..<start]) + rows + text[end...]).write(to: page, atomically: true, encoding: .utf8)
     }
     let isCurrent = text[start..<end] == rows
-    #expect(isCurrent, "run UPDATE=1 make test FILTER=MigrationTests")
+    #expect(isCurrent, "run UPDATE=1 make test SUITE=Migration")
   }
 
   @Test func `a difference is named for the jobs that it concerns, and no others`() {

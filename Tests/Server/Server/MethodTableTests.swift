@@ -51,6 +51,6 @@ import Wire
       try Self.page.write(to: Self.document, atomically: true, encoding: .utf8)
     }
     let written = try String(contentsOf: Self.document, encoding: .utf8)
-    #expect(written == Self.page, "run UPDATE=1 make test FILTER=MethodTableTests")
+    #expect(written == Self.page, "run UPDATE=1 make test SUITE=Server FILTER=MethodTableTests")
   }
 }
