@@ -46,7 +46,8 @@ public final class DataScenario: Scenario {
     let tasks = TaskLedger(simulation)
     for client in clients {
       client.plan.client?.attributes = [
-        NodeAttribute(PushedImage.attribute, Self.architecture), VolumeOrder.probeAttribute, GroupOrder.attribute,
+        NodeAttribute(PushedImage.attribute, Self.architecture), VolumeOrder.companionsAttribute,
+        VolumeOrder.probeAttribute, GroupOrder.attribute,
       ]
       client.runner = VirtualRunner(client, tasks, in: simulation)
       client.runner?.faults = TaskFaults(crashes: 0.1, hangs: 0.3)
