@@ -94,7 +94,8 @@ let package = Package(
     shim("CJobFile", ["CMPFR", "COpenSSL"], linking: ["mpfr", "gmp", "crypto", "crypt", "m"]),
 
     module("Support/Base"),
-    module("Support/Descriptors"),
+    module("Support/SavedText"),
+    module("Support/Descriptors", ["SavedText"]),
     module("Support/Subreaper", ["CSubreaper"]),
     module("Support/Peek", ["CPeek"]),
     module("Support/Lanes"),
@@ -129,10 +130,10 @@ let package = Package(
     module("Protocols/GRPC", ["HTTP", "CNghttp2"]),
     module("Protocols/Archive", ["Crypto", "JSON", "Raft", "CZlib"]),
 
-    module("Languages/HCL", ["JSON"]),
+    module("Languages/HCL", ["JSON", "SavedText"]),
     module("Languages/Policies", ["ACL", "HCL"]),
     module("Languages/JobFile", ["Crypto", "JobSchema", "Patterns", "CJobFile", "CYAML"]),
-    module("Languages/Compose", ["IngressRecords", "JobFile"]),
+    module("Languages/Compose", ["IngressRecords", "JobFile", "SavedText"]),
     module("Languages/Templates", ["JobFile"]),
 
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),

@@ -6,6 +6,13 @@ public protocol ConfigurationFiles {
   func names(in directory: String) -> [String]?
   /// `nil` when it cannot be read.
   func contents(of path: String) -> [UInt8]?
+  /// Whether `contents` gives `nil` because of the file's size.
+  func isTooLarge(_ path: String) -> Bool
+}
+
+extension ConfigurationFiles {
+  /// Files that are not on a disk have no limit of their own.
+  public func isTooLarge(_ path: String) -> Bool { false }
 }
 
 /// The type of the file system entry at a configuration path.
@@ -59,6 +66,10 @@ extension Settings {
   }
 
   private mutating func merge(file path: String, files: some ConfigurationFiles) throws(ConfigurationError) {
+    guard !files.isTooLarge(path) else {
+      throw ConfigurationError(
+        "the file \(path) is too large for a configuration; check the path", at: .option("--config"))
+    }
     guard let bytes = files.contents(of: path) else {
       let remedy =
         files.kind(of: path) == nil

@@ -36,6 +36,12 @@ public struct DiskFiles: ConfigurationFiles {
     }
   }
 
+  /// Whether the file is larger than 64 MiB.
+  public func isTooLarge(_ path: String) -> Bool {
+    var status = stat()
+    return unsafe stat(path, &status) == 0 && status.st_size > Self.byteCountMax
+  }
+
   /// The whole file; nil if it cannot be read or is larger than 64 MiB.
   public func contents(of path: String) -> [UInt8]? {
     let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)

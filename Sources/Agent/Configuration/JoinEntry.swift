@@ -35,6 +35,10 @@ public enum JoinEntry: Hashable, Sendable {
       // No address contains `=`, so this is go-discover syntax. Errors omit its values, which may be credentials.
       self = try Self.provided(text, port: defaultPort)
     } else {
+      guard !text.contains("/") || IPNetwork(text) == nil else {
+        throw EndpointError(
+          description: "\(text.quoted) is a network; write the address of a server, without the slash")
+      }
       var address = text[...]
       if let slash = text.firstIndex(of: "/"), !text.contains("://") {
         address = text[text.index(after: slash)...]

@@ -48,7 +48,7 @@ public struct Block: Hashable, Sendable {
   /// Parses a document: JSON if it begins with a brace, otherwise HCL version 1. `path` is what errors call it.
   public init(parsing bytes: [UInt8], path: String) throws(ConfigurationError) {
     let source = try TextCursor(bytes, path: path)
-    let isJSON = bytes.first { !$0.isBlank && $0 != 10 } == UInt8(ascii: "{")
+    let isJSON = source.bytes.first { !$0.isBlank && $0 != 10 } == UInt8(ascii: "{")
     self = try isJSON ? JSONForm.parse(source) : HCLParser.parse(source)
   }
 

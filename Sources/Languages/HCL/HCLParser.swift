@@ -99,7 +99,7 @@ struct HCLParser {
     case let next? where next.isLetter:
       let found = source.found
       let start = source.offset
-      while let next = source.next, next.isWordByte { source.advance() }
+      try source.skipWord()
       switch source.text(from: start) {
       case "true": return ConfigurationValue(.boolean(true), at: place)
       case "false": return ConfigurationValue(.boolean(false), at: place)
@@ -148,7 +148,11 @@ struct HCLParser {
     let place = source.place
     let start = source.offset
     source.advance()
-    while let next = source.next, next.isWordByte || next == UInt8(ascii: "+") { source.advance() }
+    try source.skipWord()
+    while source.next == UInt8(ascii: "+") {
+      source.advance()
+      try source.skipWord()
+    }
     let text = source.text(from: start)
     // The only letter allowed in a float is `e` (101) or `E`; `Double` alone would also accept `-inf`.
     guard text.wholeNumber != nil || (text.utf8.allSatisfy { !$0.isLetter || $0 | 0x20 == 101 } && Double(text) != nil)
@@ -164,7 +168,7 @@ struct HCLParser {
     if source.next == UInt8(ascii: "\"") { return try source.hclString() }
     guard let first = source.next, first.isLetter || first == UInt8(ascii: "_") else { return nil }
     let start = source.offset
-    while let next = source.next, next.isWordByte { source.advance() }
+    try source.skipWord()
     return source.text(from: start)
   }
 

@@ -1,4 +1,5 @@
 import Base
+import SavedText
 
 /// A configuration document, HCL or JSON, with a reading position.
 struct TextCursor {
@@ -8,28 +9,21 @@ struct TextCursor {
   static let nestingMax = 32
 
   let path: String
-  let bytes: [UInt8]
+  private(set) var bytes: [UInt8]
   private(set) var offset = 0
   private var line = 1
   private var column = 1
 
-  /// Throws when the document is too large, is not UTF-8, or starts with a byte order mark.
+  /// Throws when the document is too large or is not UTF-8. A byte order mark is dropped.
   init(_ bytes: [UInt8], path: String) throws(ConfigurationError) {
     self.path = path
     self.bytes = bytes
     guard bytes.count <= Self.byteCountMax else {
       throw error("the file has \(bytes.count) bytes, more than the limit of \(Self.byteCountMax); split it")
     }
-    if bytes.starts(with: [0xEF, 0xBB, 0xBF]) {
-      throw error("the file starts with a byte order mark; save it as UTF-8 without one")
-    }
-    if String(validating: bytes, as: UTF8.self) == nil {
-      // Decoding replaces invalid bytes, so the first difference is the position to report.
-      for (found, repaired) in zip(bytes, String(decoding: bytes, as: UTF8.self).utf8) {
-        guard found == repaired else { break }
-        advance()
-      }
-      throw error("this is not valid UTF-8; save the file as UTF-8")
+    do { self.bytes = Array(try String(saved: bytes).utf8) } catch {
+      advance(error.offset)
+      throw self.error("this is not valid UTF-8; save the file as UTF-8")
     }
   }
 
@@ -66,6 +60,19 @@ struct TextCursor {
 
   mutating func advance(_ count: Int) {
     for _ in 0..<count { advance() }
+  }
+
+  /// Moves past an unquoted word. Text from a web page has spaces that are none to the parser and look like one.
+  mutating func skipWord() throws(ConfigurationError) {
+    while let next, next.isWordByte {
+      if next >= 0xC0, let scalar = text(from: offset, to: min(offset + 4, bytes.count)).unicodeScalars.first,
+        scalar.properties.isWhitespace || scalar.properties.isDefaultIgnorableCodePoint
+      {
+        let name = scalar.properties.name?.lowercased() ?? "control"
+        throw error("found an invisible character (\(name)); replace it with an ordinary space")
+      }
+      advance()
+    }
   }
 
   func text(from start: Int, to end: Int) -> String {

@@ -1,5 +1,6 @@
 import Base
 import HTTP
+import SavedText
 
 /// One query parameter.
 package typealias Parameter = (name: String, value: String)
@@ -101,6 +102,14 @@ package struct APIClient {
     _ method: String, _ path: String, _ query: [Parameter] = [], headers: [HTTPHeader] = [], body: [UInt8]? = nil,
     upload: Spool? = nil, sink: (([UInt8]) -> Void)? = nil
   ) throws(ClientError) -> HTTPResponse {
+    guard token.withoutPadding.utf8.allSatisfy({ (0x20..<0x7F).contains($0) }) else {
+      throw ClientError(
+        text: "the token has a line break or another character that no token has; check NOMAD_TOKEN and -token")
+    }
+    // An agent answers such a path with a redirection, and without a reason.
+    guard !path.hasPrefix("/v1/var/") || !path.contains("//") else {
+      throw ClientError(text: "the path of a variable cannot begin with a slash, or have two in a row")
+    }
     var request = request(method, path, query, headers: headers, body: body)
     request.upload = upload
     do throws(TransportError) {
@@ -129,6 +138,7 @@ package struct APIClient {
     request.tls = tls
     request.tunnel = tunnel
     request.nextTargets = nextTargets
+    let token = token.withoutPadding
     if !token.isEmpty { request.headers.append(HTTPHeader("X-Nomad-Token", token)) }
     let basic = address.userInfo ?? credentials
     if !basic.isEmpty {

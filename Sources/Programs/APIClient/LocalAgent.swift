@@ -1,6 +1,7 @@
 import Descriptors
 import Flags
 import Glibc
+import SavedText
 
 /// The value of an environment variable; `nil` when it is not set.
 package func environment(_ name: String) -> String? {
@@ -31,13 +32,11 @@ package func variablesOfLocalAgent(_ environment: (String) -> String?) -> [Strin
     let lines = try? readFile(directory + "/" + SetUpFiles.commandEnvironment)
   else { return [:] }
   var variables: [String: String] = [:]
-  for line in String(decoding: lines, as: UTF8.self).split(separator: "\n") {
+  for line in String(decoding: lines, as: UTF8.self).withoutPadding.split(whereSeparator: \.isNewline) {
     let halves = line.split(separator: "=", maxSplits: 1)
     if halves.count == 2 { variables[String(halves[0])] = String(halves[1]) }
   }
   // Client agents have no management token.
-  if let token = try? readFile(directory + "/" + SetUpFiles.managementToken) {
-    variables["NOMAD_TOKEN"] = String(decoding: token, as: UTF8.self).filter { !$0.isWhitespace }
-  }
+  if let token = try? readSecret(directory + "/" + SetUpFiles.managementToken) { variables["NOMAD_TOKEN"] = token }
   return variables
 }

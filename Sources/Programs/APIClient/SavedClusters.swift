@@ -78,6 +78,6 @@ package struct SavedClusters {
   private var choiceFile: String { directory + "/chosen-cluster" }
 
   private func text(of file: String) -> String {
-    String(decoding: (try? readFile(file)) ?? [], as: UTF8.self).filter { !$0.isWhitespace }
+    ((try? readSecret(file)) ?? "").filter { !$0.isWhitespace }
   }
 }

@@ -27,15 +27,14 @@ final class ServerRestic: RepositoryTool {
   func close() { isClosed.store(true, ordering: .relaxed) }
 
   func open(_ repository: BackupRepository, for origin: StateOrigin) throws -> BackupRepository {
-    var opened = repository
-    opened.stateID = String(try restic(repository.forState).open(creating: true).prefix(8))
-    if let latest = try states(of: origin, in: repository).last, !latest.tags.contains(origin.tag) {
+    var opened = try repository.opened { try restic($0).open(creating: true) }
+    if let latest = try states(of: origin, in: opened).last, !latest.tags.contains(origin.tag) {
       throw SpoolError(
         "the repository holds the backups of another cluster; to bring that one back, run 'nomadd rebuild' on an "
           + "empty host. To back up this cluster, give another path")
     }
     var volumes = repository.forVolumes
-    volumes.password = repository.password
+    volumes.password = opened.password
     opened.id = String(try restic(volumes).open(creating: true).prefix(8))
     if !opened.clientPassword.isEmpty, (try? restic(opened.forVolumes).open(creating: false)) != nil { return opened }
     guard let password = SecureRandom.uuid() else { throw SpoolError("cannot read random bytes from the system") }

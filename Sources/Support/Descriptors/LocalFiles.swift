@@ -1,11 +1,19 @@
 // The blocking file functions of the CLI and the ingress. Their errors are worded like Go's.
 import Glibc
+import SavedText
 
 package struct SystemError: Error {
   /// The message, such as `open x: no such file or directory`.
   package var text: String
+  /// Whether a file was refused for its size.
+  package var isTooLarge = false
 
   package init(text: String) { self.text = text }
+
+  fileprivate init(tooLarge name: String, bytesMax: Int) {
+    text = "read \(name): it is larger than the limit of \(bytesMax >> 20) MiB; check that it is the right file"
+    isTooLarge = true
+  }
 }
 
 /// Returns the text of an error number, in lower case as Go writes it.
@@ -15,29 +23,46 @@ package func systemMessage(_ code: Int32) -> String {
   return message.prefix(1).lowercased() + message.dropFirst()
 }
 
-/// Reads to the end; nil after an error, which `errno` describes.
-package func readAll(descriptor: Int32) -> [UInt8]? {
+/// The most that is read into memory of any file, unless the caller says otherwise.
+package let fileBytesMax = 64 << 20
+/// The most that is read of a file that people write: twice the size of the largest job.
+package let textBytesMax = 16 << 20
+
+/// Reads to the end. `name` is what errors call the source. A regular file that is too large is refused unread.
+package func readAll(descriptor: Int32, name: String, bytesMax: Int) throws(SystemError) -> [UInt8] {
+  var status = stat()
+  let size = unsafe fstat(descriptor, &status) == 0 && status.st_mode & S_IFMT == S_IFREG ? Int(status.st_size) : 0
+  guard size <= bytesMax else { throw SystemError(tooLarge: name, bytesMax: bytesMax) }
   var bytes: [UInt8] = []
+  bytes.reserveCapacity(size)
   var chunk = [UInt8](repeating: 0, count: 64 << 10)
   while true {
     let count = unsafe chunk.withUnsafeMutableBytes { unsafe read(descriptor, $0.baseAddress, $0.count) }
     if count < 0 {
       if errno == EINTR { continue }
-      return nil
+      throw SystemError(text: "read \(name): \(systemMessage(errno))")
     }
     if count == 0 { return bytes }
+    guard count <= bytesMax - bytes.count else { throw SystemError(tooLarge: name, bytesMax: bytesMax) }
     bytes.append(contentsOf: chunk[..<count])
   }
 }
 
-package func readFile(_ path: String) throws(SystemError) -> [UInt8] {
+package func readFile(_ path: String, bytesMax: Int = fileBytesMax) throws(SystemError) -> [UInt8] {
   let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
   guard descriptor >= 0 else { throw SystemError(text: "open \(path): \(systemMessage(errno))") }
   defer { close(descriptor) }
-  guard let bytes = readAll(descriptor: descriptor) else {
-    throw SystemError(text: "read \(path): \(systemMessage(errno))")
-  }
-  return bytes
+  return try readAll(descriptor: descriptor, name: path, bytesMax: bytesMax)
+}
+
+/// `String(saved:)`, with an error that names the file.
+package func savedText(_ bytes: [UInt8], of name: String) throws(SystemError) -> String {
+  do { return try String(saved: bytes) } catch { throw SystemError(text: "read \(name): \(error.reason)") }
+}
+
+/// The password, token or key in a file, without a byte order mark and the white space around it.
+package func readSecret(_ path: String) throws(SystemError) -> String {
+  try savedText(readFile(path, bytesMax: 1 << 20), of: path).withoutPadding
 }
 
 package func fileExists(_ path: String) -> Bool { unsafe access(path, F_OK) == 0 }

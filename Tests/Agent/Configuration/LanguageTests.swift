@@ -131,7 +131,8 @@ import Testing
       ("a = <<EOF\nx\n", "1:5: this heredoc has no closing line; add a line with only EOF"),
       ("a = << EOF\n", "1:5: << must be followed by a word and a newline; write <<EOT"),
       ("a = 1 /* b", "1:7: this comment is not closed; add the missing \"*/\""),
-      ("\u{FEFF}a = 1", "1:1: the file starts with a byte order mark; save it as UTF-8 without one"),
+      ("\u{FEFF}a = 1 /*", "1:7: this comment is not closed; add the missing \"*/\""),
+      ("a\u{A0}= 1", "1:2: found an invisible character (no-break space); replace it with an ordinary space"),
       ("a = “x”", "1:5: found the unquoted word \"“x”\" as the value of a; write \"“x”\""),
     ]
     for (text, wanted) in cases { #expect(complaint(text) == "a.hcl:" + wanted) }

@@ -242,14 +242,16 @@ public struct Restic {
     throw VolumeFailure("restic cannot use the repository (\(words)); \(remedy)")
   }
 
+  /// How the failure begins that a wrong password causes.
+  public static let wrongPassword = "the password does not open the repository"
+
   /// restic 0.14 has one exit code for all causes.
   private func requireSuccess(_ run: ProgramCall) throws {
     guard !run.isSuccess else { return }
     let known = [
       (
         "wrong password",
-        "the password does not open the repository; give the right one to 'nomad volume backup enable', or to "
-          + "'nomadd rebuild'"
+        Self.wrongPassword + "; give the right one to 'nomad volume backup enable', or to 'nomadd rebuild'"
       ),
       ("already locked", "another restic has locked the repository; wait, or run 'restic unlock --remove-all'"),
       ("no matching ID", "the snapshot has left the repository; 'nomad volume backup status' lists the others"),

@@ -15,7 +15,7 @@ extension Function {
     },
     "fileexists": pathFunction("path") { path, files throws(FunctionError) in
       switch files.read(expanded(path, files)) {
-      case .success: return .bool(true)
+      case .success, .failure(.tooLarge): return .bool(true)
       case .failure(.missing): return .bool(false)
       case .failure(.unreadable): throw .call("\(path) is a folder or a device; name a file")
       }
@@ -60,6 +60,7 @@ extension Function {
     case .success(let bytes):
       guard bytes.count <= FunctionEnvironment.textBytesMax else { throw .call("\(path) is too large") }
       return bytes
+    case .failure(.tooLarge): throw .call("\(path) is too large")
     case .failure(.missing):
       throw .call("\(path.normalizedPath) does not exist; check the path, which starts at the current folder")
     case .failure(.unreadable): throw .call("\(path) cannot be read; name a file that you may open")

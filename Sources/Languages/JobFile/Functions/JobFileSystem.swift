@@ -5,6 +5,8 @@ public struct JobFileSystem: Sendable {
     case missing
     /// A directory, or no permission.
     case unreadable
+    /// It was not read, because of its size.
+    case tooLarge
   }
 
   /// Contents by path, relative to the current directory.

@@ -22,7 +22,10 @@ struct RebuildSource {
     repository.password = environment("RESTIC_PASSWORD") ?? ""
     if let path = flags.ifGiven("password-file", flags.string) {
       do throws(SystemError) {
-        repository.password = String(decoding: try readFile(path), as: UTF8.self).trimmed()
+        let bytes = try readFile(path, bytesMax: 1 << 20)
+        // A repository may have a password that is no UTF-8, such as random bytes, but none with a NUL.
+        let text = bytes.contains(0) ? try savedText(bytes, of: path) : String(decoding: bytes, as: UTF8.self)
+        repository.password = text.trimmed()
       } catch {
         throw StartFailure(sentence: "cannot read the password: \(error.text)")
       }
@@ -34,8 +37,7 @@ struct RebuildSource {
       repository.credentials[name] = environment(name)
     }
     if let text = repository.error { throw FlagError.misuse(text) }
-    repository.stateID = String(try Restic(repository.forState, check: {}).open(creating: false).prefix(8))
-    self.repository = repository
+    self.repository = try repository.opened { try Restic($0, check: {}).open(creating: false) }
     region = flags.ifGiven("region", flags.string) ?? "global"
   }
 

@@ -143,7 +143,7 @@ extension Invocation {
   /// The text of a file, or of standard input for `-`.
   func text(ofFile path: String, failing: String) throws(ClientError) -> String {
     do throws(SystemError) {
-      return String(decoding: path == "-" ? system.standardInput() : try system.read(path), as: UTF8.self)
+      return try system.text(path)
     } catch {
       throw ClientError(text: "\(failing): \(error.text)")
     }

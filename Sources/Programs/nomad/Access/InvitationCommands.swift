@@ -207,7 +207,9 @@ enum InvitationCommands {
     if text == "-" {
       // On a terminal, read only the pasted line instead of waiting for EOF.
       let isTyped = call.system.terminalSize() != nil
-      text = isTyped ? call.console.input() ?? "" : String(decoding: call.system.standardInput(), as: UTF8.self)
+      do throws(SystemError) { text = isTyped ? call.console.input() ?? "" : try call.system.text("-") } catch {
+        return call.fail("Error reading the invitation: \(error.text)")
+      }
     }
     guard !text.isEmpty else {
       return call.failWithUsage(

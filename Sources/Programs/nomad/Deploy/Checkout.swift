@@ -71,7 +71,7 @@ struct Checkout {
 
   private mutating func unpack() throws {
     let remedy = "send one, as in: git archive HEAD | nomad deploy -"
-    let bytes = isTerminal(0) ? [] : call.system.standardInput()
+    let bytes = isTerminal(0) ? [] : readStandardInput()
     // tar accepts an archive that a lost connection has cut off between two files. gzip has a check of its own.
     guard bytes.starts(with: [0x1F, 0x8B]) || bytes.suffix(1024).count(where: { $0 == 0 }) == 1024 else {
       throw ClientError(text: "standard input is no complete tar archive; \(remedy)")

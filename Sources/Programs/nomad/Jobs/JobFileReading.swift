@@ -82,7 +82,12 @@ struct SubmittedJob {
       }
     }
     switch request.parseWithIgnoredKeys() {
-    case .failure(let error): return refuse(ComposeCommand.advice(for: path, bytes) ?? error.commandText(file: path))
+    case .failure(let error):
+      // The parser would complain of the first of many characters that another encoding has spoilt.
+      for (name, bytes) in [(path, bytes)] + request.variableFiles.map({ ($0.name, $0.bytes) }) {
+        do throws(SystemError) { _ = try savedText(bytes, of: name) } catch { return refuse(error.text) }
+      }
+      return refuse(ComposeCommand.advice(for: path, bytes) ?? error.commandText(file: path))
     case .success(let parsed):
       return SubmittedJob(job: parsed.job, submission: submission(request), ignoredKeys: parsed.ignoredKeys)
     }

@@ -16,7 +16,7 @@ enum SpecificationFile {
 
   static func bytes(_ name: String, _ call: Invocation) throws(Failure) -> [UInt8] {
     do throws(SystemError) {
-      return name == "-" ? call.system.standardInput() : try call.system.read(name)
+      return Array(try call.system.text(name).utf8)
     } catch {
       throw Failure(text: "Failed to read file \(name.goQuoted): \(error.text)")
     }

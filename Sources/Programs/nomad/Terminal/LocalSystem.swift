@@ -28,7 +28,8 @@ struct LocalSystem {
   static var real: LocalSystem {
     LocalSystem(
       now: unixNanosecondsNow, pause: sleep(milliseconds:), concurrently: runConcurrently,
-      terminalSize: nomad.terminalSize, runWebSocket: runWebSocketOverTCP, standardInput: readStandardInput,
+      terminalSize: nomad.terminalSize, runWebSocket: runWebSocketOverTCP,
+      standardInput: { readStandardInput(bytesMax: textBytesMax) },
       environment: allEnvironmentVariables, currentDirectory: nomad.currentDirectory(),
       start: { words throws(SystemError) in try ChildProgram(words, environment: allEnvironmentVariables()) },
       startWatched: { words throws(SystemError) in try WatchedProgram(words, environment: allEnvironmentVariables()) })
@@ -36,11 +37,16 @@ struct LocalSystem {
 
   func read(_ path: String) throws(SystemError) -> [UInt8] {
     do throws(SystemError) {
-      return try readFile(absolute(path))
+      return try readFile(absolute(path), bytesMax: textBytesMax)
     } catch {
       // Messages show the path as it was typed.
       throw SystemError(text: error.text.replacing(absolute(path), with: path))
     }
+  }
+
+  /// The text of a file, or of standard input for `-`, without a byte order mark.
+  func text(_ path: String) throws(SystemError) -> String {
+    path == "-" ? try savedText(standardInput(), of: "stdin") : try savedText(read(path), of: path)
   }
 
   func exists(_ path: String) -> Bool { fileExists(absolute(path)) }
@@ -57,8 +63,9 @@ struct LocalSystem {
       read: { path in
         guard isVisible(path) else { return .failure(.unreadable) }
         guard fileExists(absolute(path)) else { return .failure(.missing) }
-        guard let bytes = try? readFile(absolute(path)) else { return .failure(.unreadable) }
-        return .success(bytes)
+        do throws(SystemError) { return .success(try readFile(absolute(path), bytesMax: textBytesMax)) } catch {
+          return .failure(error.isTooLarge ? .tooLarge : .unreadable)
+        }
       },
       list: { isVisible($0) ? listFiles(below: absolute($0)) : [] })
   }

@@ -68,18 +68,21 @@ func withRawTerminal<Failure: Error>(_ isEnabled: Bool, _ body: () throws(Failur
 }
 
 /// Ends the program after an error, so that no command stores an empty value in place of its input.
-func readStandardInput() -> [UInt8] {
-  if let bytes = readAll(descriptor: 0) { return bytes }
-  let reason = systemMessage(errno)
-  _ = writeBytes(Array("Error reading standard input: \(reason)\n".utf8), to: .error)
-  // For `job plan`, 1 would mean that the plan has changes.
-  exit(255)
+/// The default limit is that of an archive or a snapshot.
+func readStandardInput(bytesMax: Int = 1 << 30) -> [UInt8] {
+  do { return try readAll(descriptor: 0, name: "stdin", bytesMax: bytesMax) } catch {
+    _ = writeBytes(Array("Error reading standard input: \(error.text)\n".utf8), to: .error)
+    // For `job plan`, 1 would mean that the plan has changes.
+    exit(255)
+  }
 }
 
 /// Opens a file that can be read in chunks, and more than once. A pipe is read into memory.
 func openSpool(_ path: String) throws(SystemError) -> Spool {
   var status = stat()
-  guard unsafe stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { return Spool(try readFile(path)) }
+  guard unsafe stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
+    return Spool(try readFile(path, bytesMax: 1 << 30))
+  }
   let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
   guard descriptor >= 0 else { throw SystemError(text: "open \(path): \(systemMessage(errno))") }
   return Spool(file: InputFile(path: path, descriptor: descriptor), count: Int(status.st_size))

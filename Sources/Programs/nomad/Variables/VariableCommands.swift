@@ -314,8 +314,8 @@ struct VariableInput {
   /// Reads a whole variable from a file or standard input. A path given as an argument takes precedence.
   mutating func read(_ source: String, format: String, _ system: LocalSystem) throws(SpecificationFile.Failure) {
     let name = source == "-" ? "stdin" : String(source.dropFirst())
-    let bytes = source == "-" ? system.standardInput() : try Self.content(name, system)
-    _ = try Self.text(bytes, of: name)
+    let saved = try Self.text(source == "-" ? system.standardInput() : try Self.content(name, system), of: name)
+    let bytes = Array(saved.trimmingPrefix(String.byteOrderMark).utf8)
     // Without `-in`, the input is JSON if its first byte after white space is a brace.
     let isJSON = format.isEmpty ? bytes.first { $0 > 0x20 } == UInt8(ascii: "{") : format == "json"
     let value: JSONValue

@@ -13,7 +13,7 @@ enum FolderApplication {
     }
     guard files.count == 1 else { return nil }
     // Parsing the file would need the values of its variables.
-    let text = String(decoding: try call.system.read(files[0]), as: UTF8.self)
+    let text = String(decoding: try call.system.read(files[0]), as: UTF8.self).withoutPadding
     guard !text.contains(/(?m)^(  |    |\t)(id|namespace|region) *=/) else { return nil }
     return text.firstMatch(of: /(?m)^job +"([^"$\\]+)"/).map { String($0.1) }
   }

@@ -131,10 +131,11 @@ enum VolumeDataCommands {
   private static func enable(_ changes: VolumeChanges) throws -> Int32 {
     let call = changes.call
     let flags = changes.call.flags
-    var password = call.environment("RESTIC_PASSWORD") ?? ""
+    // `RESTIC_PASSWORD=$(cat file)` keeps the file's byte order mark, which nobody can see or type.
+    var password = String((call.environment("RESTIC_PASSWORD") ?? "").trimmingPrefix(String.byteOrderMark))
     if flags.isGiven(.passwordFile) {
       do throws(SystemError) {
-        password = String(decoding: try call.system.read(flags.string(.passwordFile)), as: UTF8.self).trimmed()
+        password = try readSecret(call.system.absolute(flags.string(.passwordFile)))
       } catch {
         return call.fail("Error reading the password: \(error.text)")
       }

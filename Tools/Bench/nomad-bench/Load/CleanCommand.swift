@@ -44,7 +44,7 @@ struct CleanCommand {
     // The standby finds the servers first, because the one at the given address may be dead later.
     let cluster = try TargetCluster(flags)
     if flags.bool("standby") {
-      _ = readAll(descriptor: 0)
+      _ = try? readAll(descriptor: 0, name: "stdin", bytesMax: fileBytesMax)
       // The last requests of the run may still be on their way to the leader.
       sleep(1)
     }
