@@ -255,6 +255,7 @@ struct ComposeLoader {
       let file = try path(entry["path"] ?? entry)
       if entry["required"]?.isTrue == false, host.entry(file) == .missing, host.remembered(file) == nil { continue }
       for (name, value) in try readVariables(file, for: entry) {
+        value.isFromEnvFile = true
         all.set(name, value)
         variables.values[name] = outer[name] ?? value.text
       }

@@ -22,6 +22,8 @@ final class ComposeValue {
   var tracedName = TracedText()
   /// A variable that went into its text, and whose value is from `ComposeHost.remembered`.
   var rememberedSource: String?
+  /// Whether it is a line of an `env_file`.
+  var isFromEnvFile = false
   private var isUsed = false
 
   init(_ content: Content, at place: ComposePlace) {

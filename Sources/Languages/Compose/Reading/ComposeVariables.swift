@@ -102,7 +102,7 @@ struct ComposeVariables {
     }
     switch rest.popFirst() {
     case nil: if value == nil { notes.add("The variable \(name) is not set, so it is empty.", at: place) }
-    case "-": if value == nil { value = try expand(rest, at: place, &notes).named(name) }
+    case "-": if value == nil { value = try expand(rest, at: place, &notes).named(name, isDefault: true) }
     case "+": return value == nil ? TracedText() : try expand(rest, at: place, &notes)
     case "?": if value == nil { throw ComposeError("Set \(name), as in .env. \(rest)".trimmed(), at: place) }
     default: throw Self.malformed(at: place)

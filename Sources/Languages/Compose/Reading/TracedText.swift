@@ -4,6 +4,8 @@ struct TracedText {
   struct Source: Hashable {
     let name: String
     let value: String
+    /// Whether the variable has no value, so that this one is the default which the reference gives.
+    var isDefault = false
   }
 
   /// The sources are in the order of their nesting, the outermost first.
@@ -28,8 +30,8 @@ struct TracedText {
   }
 
   /// This text as the value of a variable.
-  func named(_ name: String) -> Self {
-    let source = Source(name: name, value: text)
+  func named(_ name: String, isDefault: Bool = false) -> Self {
+    let source = Source(name: name, value: text, isDefault: isDefault)
     return Self(letters: letters.map { ($0.character, ([source] + $0.sources).distinct) })
   }
 
