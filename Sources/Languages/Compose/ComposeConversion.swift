@@ -89,6 +89,8 @@ public struct ComposeConversion {
   public struct Secret: Equatable, Sendable {
     public let name: String
     public let value: String
+    /// Whether it also looks like a secret. Any other is one only because the Compose file has taken it from outside.
+    public let isPassword: Bool
     /// The services that read it. Each is a group with a task, both of the service's name.
     public let readers: [String]
   }
@@ -123,7 +125,8 @@ public struct ComposeConversion {
 
   /// The job's name.
   public let name: String
-  /// The job in HCL. It reads mounted files by their paths from the host's `directory`.
+  /// The job in HCL. It reads mounted files by their paths from the host's `directory`. Its texts are those of the
+  /// files only if it is parsed with `JobFileRequest.keepsBytes`.
   public let job: String
   /// `nomad/jobs/NAME`.
   public let variablePath: String
@@ -142,11 +145,12 @@ public struct ComposeConversion {
   public let files: [String]
   /// The files and folders outside the host's `directory` that go into the job or a build, with links resolved.
   public let outsideFiles: [String]
-
-  /// The template of a file whose content is an item of the variable at `path`.
-  public static func template(reading item: String, at path: String) -> String {
-    "{{ with nomadVar `\(path)` }}{{ .\(item) }}{{ end }}"
-  }
+  /// The absolute paths of the files of variables and of secrets, which no build may see. Some may not exist.
+  public let secretFiles: [String]
+  /// The services that are left out because none of their profiles is active.
+  public let inactiveServices: [String]
+  /// The images that must not come from a registry.
+  public let localImages: [String]
 
   /// Merges `paths` as `docker compose -f` does; a folder stands for the files that Compose would find in it.
   /// `name` replaces the project's name. `hosts`, each `[SERVICE[:PORT]=]NAME`, replace the host names in the files.

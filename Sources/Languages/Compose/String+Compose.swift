@@ -22,20 +22,35 @@ extension String {
   }
 
   /// The runs of letters and digits, in lower case.
-  var nameParts: [String] { lowercased().split { !$0.isAlphanumeric }.map(String.init) }
+  var nameParts: [String] {
+    utf8.map { $0 >= 0x41 && $0 <= 0x5A ? $0 | 0x20 : $0 }.split { !$0.isAlphanumeric }.map(\.text)
+  }
   var slug: String { nameParts.joined(separator: "-") }
   var lastComponent: String { fields("/").last ?? "" }
+  /// Whether a path is named like a Compose file.
+  public var isYAML: Bool { hasSuffix(".yaml") || hasSuffix(".yml") }
   var parentFolder: String { (self + "/..").normalizedPath }
 
   /// Whether this is one of the words of a list with spaces.
   func isOne(of list: String) -> Bool {
-    list.utf8.split { $0 == 0x20 || $0 == 0x0A }.contains { $0.count == utf8.count && $0.elementsEqual(utf8) }
+    let word = Array(utf8)
+    // How many bytes of the list's present word have matched; nil once one has not.
+    var matched: Int? = word.isEmpty ? nil : 0
+    for byte in list.utf8 {
+      if byte == 0x20 || byte == 0x0A {
+        if matched == word.count { return true }
+        matched = word.isEmpty ? nil : 0
+      } else if let count = matched {
+        matched = count < word.count && word[count] == byte ? count + 1 : nil
+      }
+    }
+    return matched == word.count
   }
 
   func isWithin(_ folder: String) -> Bool { self == folder || hasPrefix(folder + "/") }
 
   /// This name, with a number after it if it is taken.
-  func unlike(_ taken: [String], separator: String = "-") -> String {
+  func unlike(_ taken: some Sequence<String>, separator: String = "-") -> String {
     var name = self
     var number = 1
     while taken.contains(name) {

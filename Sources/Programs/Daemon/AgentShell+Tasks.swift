@@ -74,7 +74,9 @@ extension AgentShell {
         imageWork: { [blobs = runner.blobs] order, answer in blobs.perform(order) { answer(.success($0)) } },
         volumeWork: workers.perform,
         reboot: { [unowned self] order, answer in HostReboot.perform(order, on: loop, answer: answer) },
-        lastWords: files.lastWords, searchLogs: runner.logs.search, readUsage: runner.usage.read,
+        lastWords: { [unowned self] request, answer in
+          files.lastWords(request, redacting: { self.agent.client?.redacted($0, of: $1) ?? [] }, completion: answer)
+        }, searchLogs: runner.logs.search, readUsage: runner.usage.read,
         sampleTasks: runner.usage.sampleTasks, keepTraffic: runner.usage.keep)
       volumes = VolumePlugins(
         volumes: directory,

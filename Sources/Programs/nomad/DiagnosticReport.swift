@@ -37,7 +37,22 @@ enum DiagnosticReport {
   }
 
   /// Nil for Nomad's agents. Any other failure also affects the requests for jobs, which report it.
-  static func overview(_ client: APIClient) -> OverviewView? { try? client.get("/v1/overview", as: OverviewView.self) }
+  static func overview(_ client: APIClient) -> OverviewView? {
+    guard let overview = try? client.get("/v1/overview", as: OverviewView.self) else { return nil }
+    guard var masked = overview.json.object, let all = overview.diagnostics else { return overview }
+    masked["Verdicts"] = .array(all.map { withoutSecrets($0, client) })
+    return OverviewView(json: .object(masked))
+  }
+
+  /// A task's last lines are left out if its secrets cannot be read just now.
+  private static func withoutSecrets(_ diagnostic: DiagnosticView, _ client: APIClient) -> JSONValue {
+    guard !diagnostic.lines.isEmpty, var masked = diagnostic.json.object else { return diagnostic.json }
+    var reader = client
+    reader.namespace = diagnostic.namespace
+    let mask = try? SecretMask(of: diagnostic.subject, reader)
+    masked["Lines"] = JSONValue(texts: mask.map { diagnostic.lines.map($0.applied) } ?? [])
+    return .object(masked)
+  }
 
   /// Shows how far an upgrade has come. Prints nothing while all agents have the same version.
   private static func printVersions(of overview: OverviewView, _ console: Console) {

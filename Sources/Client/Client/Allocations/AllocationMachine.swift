@@ -382,7 +382,8 @@ struct AllocationMachine: Sendable {
   }
 
   func killTimeout(of task: JobTask) -> Interval {
-    task.killTimeout > .zero ? min(task.killTimeout, rules.killTimeoutMax) : .seconds(5)
+    let cap = group.releaseRules == nil ? rules.killTimeoutMax : rules.releaseKillTimeoutMax
+    return task.killTimeout > .zero ? min(task.killTimeout, cap) : .seconds(5)
   }
 }
 

@@ -6,7 +6,11 @@ import Workload
 /// The operator's limits on allocations, and the garbage collection settings.
 public struct AllocationRules: Hashable, Sendable {
   /// `max_kill_timeout`: caps every `kill_timeout`.
-  public var killTimeoutMax = Interval.seconds(30)
+  public var killTimeoutMax = Interval.seconds(30) {
+    didSet { releaseKillTimeoutMax = killTimeoutMax }
+  }
+  /// The cap for a group with `ReleaseRules`, whose `stop_grace_period` holds unless the operator has set a cap.
+  private(set) var releaseKillTimeoutMax = Interval.hours(1)
   /// The opposite of `disable_remote_exec`; false refuses `nomad alloc exec`.
   public var allowsExec = true
   /// Whether the ports of bridge and CNI networks answer at all addresses of the host, and not only at their own.

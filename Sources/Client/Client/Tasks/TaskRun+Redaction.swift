@@ -1,5 +1,4 @@
 import Base
-import JobFile
 import Templates
 import Workload
 
@@ -41,12 +40,7 @@ extension TaskRun {
     guard holdsSecrets, !text.isEmpty else { return text }
     guard templateSecrets.isComplete, !hasOversizedVariables else { return Self.withheldText }
     let runs = Set(alphanumericRuns(in: text.utf8))
-    // HCL puts a value into `config` in its composed form.
-    let interpolated = interpolatedSecrets.flatMap { value in
-      let composed = value.normalized
-      return composed.utf8.elementsEqual(value.utf8) ? [value] : [value, composed]
-    }
-    let candidates = (templateSecrets.values + interpolated).filter { value in
+    let candidates = (templateSecrets.values + interpolatedSecrets).filter { value in
       value.utf8.count >= TemplateSecrets.shortestBytes
         && alphanumericRuns(in: value.utf8.prefix(String.recognizedPrefixCount)).allSatisfy(runs.contains)
     }
@@ -111,6 +105,14 @@ extension TaskRun {
       if run >> 24 != 0 { runs.append(run) }
     }
     return runs
+  }
+}
+
+extension ClientMachine {
+  /// Lines of an allocation's output without the secrets of its tasks, for readers who may not see its logs. None for
+  /// an allocation that is not known here, since its secrets are not either.
+  public func redacted(_ lines: [String], of allocation: AllocationID) -> [String] {
+    core.allocations.machines[allocation].map { lines.map($0.redactedForAllTasks) } ?? []
   }
 }
 

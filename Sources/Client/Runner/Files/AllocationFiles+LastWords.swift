@@ -6,7 +6,12 @@ import Workload
 
 extension AllocationFiles {
   /// Answers `NodeCall.lastWords`. A task without a log has no lines.
-  public func lastWords(_ request: LastWordsRequest, completion: @escaping NodeHandlers.Completion<LastWords>) {
+  ///
+  /// The lines go into the history, which needs no right to read logs. So `redacting` takes the secrets out of them.
+  public func lastWords(
+    _ request: LastWordsRequest, redacting: @escaping ([String], AllocationID) -> [String],
+    completion: @escaping NodeHandlers.Completion<LastWords>
+  ) {
     // The name becomes a part of a path.
     guard let allocation = AllocationID(request.allocationID), !request.task.contains("/") else {
       return completion(.failure(.refused("the request names no task")))
@@ -17,7 +22,7 @@ extension AllocationFiles {
       let prefersOutput = LastWords.prefersOutput(writtenAt: output.lastTime, toErrorsWrittenAt: errors.lastTime)
       return prefersOutput ? output.words : errors.words
     } completion: {
-      completion(.success($0))
+      completion(.success(LastWords(redacting($0.lines, allocation))))
     }
   }
 

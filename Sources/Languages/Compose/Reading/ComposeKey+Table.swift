@@ -37,28 +37,37 @@ extension ComposeKey {
     }
   }
 
+  /// Only what can cost neither data, privacy nor a right result is left out. All else is refused.
   private static let omitted = Fate.leftOut("")
+  private static let dispensable = Fate.refused("Remove it, if the service works without.")
+
+  private static func consent(_ setting: String) -> Fate {
+    .refused("Remove it, or take over the job and set \(setting) on the hosts.")
+  }
 
   private static let file = below(
     "",
     rows("name services networks volumes secrets configs"),
     rows("version", .moot),
     rows("include include.path include.env_file include.project_directory", secrecy: .local),
-    rows("models", .leftOut("Run the model as a service."), inner: "name model context_size runtime_flags"),
+    rows("models", .refused("Run the model as a service."), inner: "name model context_size runtime_flags"),
     rows("networks.*.name networks.*.attachable", .moot),
-    rows("networks.*.driver", omitted, ["bridge overlay": .moot]),
+    rows("networks.*.driver", .refused("Remove it, and publish ports."), ["bridge overlay": .moot]),
     rows(
       "networks.*.external",
       .differs("Other jobs do not share this network. Give each service that they use the label nomadd.allow=JOB."),
       ["false": .moot]),
-    rows("networks.*.internal", .leftOut("The services can reach the internet."), ["false": .moot]),
+    rows("networks.*.internal", .refused("Remove it, if the services may reach the internet."), ["false": .moot]),
     rows("networks.*.enable_ipv4", omitted, ["true": .moot]),
     rows("networks.*.enable_ipv6", omitted, ["false": .moot]),
     rows("networks.*.driver_opts networks.*.labels volumes.*.labels", omitted),
     rows("networks.*.ipam", omitted, inner: "driver config options"),
-    rows("volumes.*.name volumes.*.external", remark: "A note says that the volume is the application's own."),
-    rows("volumes.*.driver", .leftOut("The volume is a directory on one host."), ["local": .moot]),
-    rows("volumes.*.driver_opts", .leftOut("The volume is a directory on one host.")),
+    rows("volumes.*.name", remark: "A note says that the volume is the application's own."),
+    rows(
+      "volumes.*.external", .refused("Remove it. The volume is the application's own, and a new one starts empty."),
+      ["false": .moot]),
+    rows("volumes.*.driver", .refused("Remove it, for a directory on one host."), ["local": .moot]),
+    rows("volumes.*.driver_opts", .refused("Remove it, for a directory on one host.")),
     rows("secrets.*.file secrets.*.environment configs.*.file configs.*.environment", secrecy: .local),
     rows("configs.*.content", secrecy: .kept),
     rows("secrets.*.external configs.*.external", remark: "Whatever uses it is refused until it has a file."),
@@ -76,25 +85,28 @@ extension ComposeKey {
     rows("labels", secrecy: .kept, remark: "Traefik's labels become tags, in which a secret is refused."),
     rows("env_file env_file.path env_file.required", secrecy: .local),
     rows("env_file.format", .refused("Write raw, or remove it."), ["raw": .honoured]),
-    rows("label_file", .leftOut("Write the labels into the service.")),
+    rows("label_file", .refused("Write the labels into the service.")),
     rows("attach", .moot),
     rows("develop", .moot, inner: "watch"),
     rows("provider", .refused("Give the service an image."), inner: "type options"),
-    rows("models", .leftOut("Run the model as a service."), inner: "endpoint_var model_var"),
+    rows("models", .refused("Run the model as a service."), inner: "endpoint_var model_var"),
     rows(
-      "pre_start", .leftOut("Make it a service, and wait for service_completed_successfully."),
+      "pre_start", .refused("Make it a service, and wait for service_completed_successfully."),
       inner: "command image user privileged working_dir environment per_replica"),
     rows(
-      "post_start pre_stop", .leftOut("Put the command into the image's entrypoint."),
+      "post_start pre_stop", .refused("Put the command into the image's entrypoint."),
       inner: "command user privileged working_dir environment"),
-    rows("restart", remark: "The attempts are limited, so that a release can fail. A note says where `no` differs."),
-    rows("stop_grace_period", remark: "More than 30 seconds get a note."),
     rows(
-      "pull_policy", .leftOut("A release keeps its images until nomad deploy -pull."),
-      ["always": .honoured, "missing if_not_present build": .moot]),
+      "restart", remark: "The attempts are limited, so that a release can fail. After `no` or a limit, it stays down."),
+    rows("stop_grace_period", remark: "Up to an hour, unless a host sets max_kill_timeout."),
+    rows(
+      "pull_policy", .honoured, ["missing if_not_present build": .moot],
+      remark: "With `always` or a period, each deploy asks the registry. `never` needs a pushed image."),
     rows("pull_refresh_after", .leftOut("A release keeps its images until nomad deploy -pull.")),
     rows("platform", remark: "Only a build uses it. Each host pulls the image for its own processor."),
-    rows("depends_on depends_on.*.required"),
+    rows("depends_on"),
+    rows(
+      "depends_on.*.required", remark: "With `false`, a step may fail. An unhealthy service still fails the release."),
     rows(
       "depends_on.*.condition", .refused("Write service_started, service_healthy or service_completed_successfully."),
       ["service_started service_healthy service_completed_successfully": .honoured]),
@@ -102,50 +114,56 @@ extension ComposeKey {
     rows("healthcheck healthcheck.disable healthcheck.interval healthcheck.timeout healthcheck.start_period"),
     rows("healthcheck.start_interval", .moot),
     rows("healthcheck.retries", remark: "So many failures in a row withdraw an instance. It is not restarted."),
-    rows("ports", remark: "A note names each port that stays private, or that the ingress takes."),
+    rows("ports", remark: "That of a database, cache or broker is published only with the address 0.0.0.0."),
     rows("ports.target ports.published ports.host_ip"),
     rows("ports.protocol ports.(option)", .refused("Only TCP and UDP are published."), ["tcp udp": .honoured]),
     rows("ports.name ports.mode ports.app_protocol", .moot),
     rows("networks networks.*.aliases"),
     rows(
       "networks.*.ipv4_address networks.*.ipv6_address networks.*.link_local_ips",
-      .leftOut("Connect to the service by its name.")),
-    rows("networks.*.interface_name networks.*.mac_address networks.*.driver_opts", omitted),
+      .refused("Connect to the service by its name.")),
+    rows("networks.*.interface_name networks.*.mac_address", dispensable),
+    rows("networks.*.driver_opts", omitted),
     rows("networks.*.priority networks.*.gw_priority", .moot),
     rows(
-      "network_mode", .leftOut("Tasks share localhost in one group with network { mode = \"bridge\" }."),
+      "network_mode", .refused("Connect by name, or take over the job and put both tasks into one group."),
       ["host none": .honoured, "bridge default": .moot]),
-    rows("dns", .leftOut("With dns_servers in config, the task would not find the other services.")),
-    rows("annotations dns_opt dns_search domainname external_links mac_address", omitted),
-    rows("logging", .leftOut("nomad logs shows the output, which the hosts rotate."), inner: "driver options"))
+    rows("dns", .refused("Remove it. The hosts' resolvers answer for all names outside the cluster.")),
+    rows("dns_search domainname external_links mac_address", dispensable),
+    rows("annotations dns_opt", omitted),
+    rows("logging"),
+    rows(
+      "logging.driver", .refused("Remove it. The hosts keep the output, and nomad logs shows it."),
+      ["json-file local journald": .moot]),
+    rows("logging.options", .leftOut("nomad logs shows the output, which the hosts rotate.")))
 
   private static let limits = below(
     "services.*.",
     rows("mem_limit mem_reservation pids_limit shm_size ulimits ulimits.*.soft ulimits.*.hard cap_drop"),
     rows("cpus deploy.resources.limits.cpus", remark: "A note says that it becomes a share."),
-    rows("cap_add security_opt sysctls", remark: "A note names each value that the hosts do not allow by default."),
+    rows("cap_add security_opt sysctls", remark: "A value that the hosts do not allow by default is refused."),
     rows("gpus deploy.resources.reservations.devices", remark: "Only NVIDIA's cards. Notes say what differs."),
     rows("gpus.capabilities gpus.count gpus.device_ids gpus.driver"),
     rows("gpus.options", omitted),
-    rows(
-      "privileged", .leftOut("It needs allow_privileged on the hosts, and privileged = true in config."),
-      ["false": .moot]),
-    rows("pid", .leftOut("It needs allowed_modes on the hosts, and pid_mode in config.")),
-    rows("ipc", .leftOut("It needs allowed_modes on the hosts, and ipc_mode in config."), ["private": .moot]),
+    rows("privileged", consent("allow_privileged"), ["false": .moot]),
+    rows("pid", consent("allowed_modes")),
+    rows("ipc", consent("allowed_modes"), ["private shareable": .moot]),
     rows(
       "runtime", .honoured, ["runc": .moot],
-      remark: "Except for nvidia with a card, it needs allow_runtimes on the hosts, and runtime in config."),
+      remark: "Only nvidia with a card. Any other is refused."),
     rows(
-      "devices", .leftOut("Add a devices block to config, and a constraint for the host that has the device."),
+      "devices", .refused("Take over the job, and give it a devices block and a constraint for the host that has it."),
       inner: "source target permissions"),
-    rows("oom_kill_disable use_api_socket", omitted, ["false": .moot]),
-    rows("isolation", omitted, ["default": .moot]),
+    rows("oom_kill_disable", omitted, ["false": .moot]),
+    rows("use_api_socket", dispensable, ["false": .moot]),
+    rows("cgroup device_cgroup_rules userns_mode uts", dispensable),
+    rows("isolation", dispensable, ["default": .moot]),
     rows(
       """
-      cgroup cgroup_parent cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpuset
-      device_cgroup_rules mem_swappiness memswap_limit oom_score_adj storage_opt userns_mode uts
+      cgroup_parent cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpuset
+      mem_swappiness memswap_limit oom_score_adj storage_opt
       """, omitted),
-    rows("credential_spec", omitted, inner: "config file registry"),
+    rows("credential_spec", dispensable, inner: "config file registry"),
     rows(
       "blkio_config", omitted,
       inner: "device_read_bps device_read_iops device_write_bps device_write_iops weight weight_device"))
@@ -157,14 +175,15 @@ extension ComposeKey {
     rows(
       "volumes.tmpfs volumes.tmpfs.size secrets secrets.source secrets.target configs configs.source configs.target"),
     rows("volumes.type", .refused("Use a volume, a bind or a tmpfs."), ["bind volume tmpfs": .honoured]),
-    rows("volumes.(option)", omitted, ["ro rw nocopy": .honoured, "z cached delegated consistent rprivate": .moot]),
+    rows(
+      "volumes.(option)", dispensable, ["ro rw nocopy": .honoured, "z cached delegated consistent rprivate": .moot]),
     rows("volumes.consistency volumes.bind.selinux volumes.bind.create_host_path", .moot),
-    rows("volumes.bind.propagation", omitted, ["rprivate": .moot]),
+    rows("volumes.bind.propagation", dispensable, ["rprivate": .moot]),
     rows("volumes.bind.recursive volumes.volume.labels volumes.tmpfs.mode", omitted),
     rows("volumes.volume.subpath", .refused("The whole volume would be mounted. Give that folder its own volume.")),
     rows("volumes.image", .refused("Copy the files into the service's image."), inner: "subpath"),
-    rows("tmpfs", remark: "Its options get a note."),
-    rows("volumes_from", .leftOut("Name the volumes in this service too.")),
+    rows("tmpfs", remark: "Its owner and mode get a note. Options such as `exec` are refused."),
+    rows("volumes_from", .refused("Name the volumes in this service too.")),
     rows("secrets.uid secrets.gid secrets.mode configs.uid configs.gid configs.mode", omitted))
 
   private static let build = below(
@@ -174,12 +193,13 @@ extension ComposeKey {
     rows(".args", secrecy: .kept),
     rows(".secrets.uid .secrets.gid .secrets.mode", .leftOut("Set it in the Dockerfile's --mount.")),
     rows(".dockerfile_inline", .refused("Put the text into a Dockerfile.")),
-    rows(".ssh", .leftOut("Give the build a key or a token through build.secrets.")),
-    rows(".pull", .leftOut("nomad deploy -pull fetches newer base images."), ["false": .moot]),
-    rows(".no_cache .privileged .provenance .sbom", omitted, ["false": .moot]),
-    rows(".network .isolation", omitted, ["default": .moot]),
+    rows(".ssh", .refused("Give the build a key or a token through build.secrets.")),
+    rows(".pull .no_cache .network .extra_hosts"),
+    rows(".no_cache_filter", .refused("Write no_cache: true.")),
+    rows(".privileged .provenance .sbom", omitted, ["false": .moot]),
+    rows(".isolation", omitted, ["default": .moot]),
     rows(".platforms", .leftOut("Name one with the service's platform.")),
-    rows(".entitlements .labels .cache_from .cache_to .no_cache_filter .shm_size .extra_hosts .tags", omitted),
+    rows(".entitlements .labels .cache_from .cache_to .shm_size .tags", omitted),
     rows(".ulimits", omitted, inner: "soft hard"))
 
   private static let deploy = below(

@@ -9,6 +9,8 @@ struct ComposeBinding {
   let published: [Int]
   /// The host's address; nil for all.
   let address: String?
+  /// Whether the file asks for all addresses in so many words, as with `0.0.0.0`.
+  let namesAllAddresses: Bool
   let isUDP: Bool
   /// False for an entry of `expose`.
   let isPublished: Bool
@@ -22,7 +24,8 @@ struct ComposeBinding {
     let outer = parts.popLast().map(String.init) ?? entry["published"]?.text ?? ""
     published = outer.isEmpty || outer == "0" ? [] : try Self.range(outer, entry)
     let given = entry["host_ip"]?.text ?? parts.joined(separator: ":")
-    address = given.isEmpty || given.isOne(of: "0.0.0.0 :: [::]") ? nil : given
+    namesAllAddresses = given.isOne(of: "0.0.0.0 :: [::]")
+    address = given.isEmpty || namesAllAddresses ? nil : given
   }
 
   private static func range(_ text: String, _ entry: ComposeValue) throws -> [Int] {

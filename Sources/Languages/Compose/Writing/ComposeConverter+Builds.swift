@@ -18,8 +18,9 @@ extension ComposeConverter {
 
   /// The builds in their order. Services that are built alike share one image, unless the file or a build names theirs.
   func chooseBuilds() throws -> [ComposeConversion.Build] {
+    guard services.contains(where: { $0["build"] != nil }) else { return [] }
     var bases: [String: [ComposeService]] = [:]
-    for service in services { bases[service.name] = try self.bases(of: service) }
+    for service in services where service["build"] != nil { bases[service.name] = try self.bases(of: service) }
     let order = try buildOrder(bases)
     var builds: [ComposeConversion.Build] = []
     // A shared image has the name of its first service. A new dependency must not rename it, and so replace its users.
@@ -134,11 +135,14 @@ extension ComposeConverter {
     }
     if let target = try build["target"]?.string() { words += ["--target", target] }
     if let platform = try service["platform"]?.string() { words += ["--platform", platform] }
-    // A copy, because the job does not need the secrets of a build.
-    var secrets = secrets
+    if let network = try build["network"]?.string(), network != "default" { words += ["--network", network] }
+    for entry in Self.hostEntries(build["extra_hosts"]) { words += ["--add-host", entry] }
+    if build["no_cache"]?.isTrue == true { words.append("--no-cache") }
+    // No registry has the image of another service.
+    if build["pull"]?.isTrue == true, !hasBase { words.append("--pull") }
     var environment: [String: String] = [:]
     for (name, traced, value) in arguments(of: service) {
-      let isSecret = secrets.hiding(variable: name, traced) != traced.text
+      let isSecret = secrets.spans(ofVariable: name, traced).contains(where: \.isPassword)
       if isSecret, SecretNames.steersNoProgram(name) {
         environment[name] = traced.text
         words += ["--build-arg", name]
@@ -168,7 +172,7 @@ extension ComposeConverter {
   }
 
   private func remote(_ address: String, at value: ComposeValue) -> String {
-    if let secret = value.traced.sources.first(where: secrets.isSecret) { noteArgument(secret.name, at: value) }
+    if let secret = value.traced.sources.first(where: secrets.isPassword) { noteArgument(secret.name, at: value) }
     return address
   }
 
@@ -224,19 +228,26 @@ extension ComposeConverter {
     return "\(id),env=\(variable)"
   }
 
+  /// The service's image, or the one that the last stage of its build starts from.
+  func baseImage(of service: ComposeService) -> String {
+    guard service["build"] != nil else { return service.image }
+    let lines = dockerfile(of: service).lowercased().split(whereSeparator: \.isNewline)
+    let stages = lines.map { $0.split(whereSeparator: \.isWhitespace).filter { !$0.hasPrefix("--") } }
+      .filter { $0.first == "from" && $0.count > 1 }
+    var name = service["build"]?["target"]?.text?.lowercased()
+    // A stage may start from an earlier one.
+    for stage in stages.reversed() where name == nil || (stage.count > 2 && stage.last == name?[...]) {
+      name = String(stage[1])
+    }
+    return name ?? ""
+  }
+
   /// Only the image itself could tell for certain.
   func lacksShell(_ service: ComposeService) -> Bool {
-    var image = service.image
-    if service["build"] != nil {
-      let lines = dockerfile(of: service).split(whereSeparator: \.isNewline)
-      let stages = lines.map { $0.lowercased() }.filter { $0.hasPrefix("from ") }
-      let target = service["build"]?["target"]?.text?.lowercased()
-      image = stages.first { $0.fields(" ").last == target } ?? stages.last ?? ""
-    }
     let bare = """
       scratch distroless chiseled chainguard cgr dhi portainer loki tempo mimir otel nats etcd coredns whoami dozzle
       watchtower cloudflared headscale surrealdb zitadel vikunja gatus beszel openobserve
       """
-    return image.nameParts.contains { $0.isOne(of: bare) }
+    return baseImage(of: service).nameParts.contains { $0.isOne(of: bare) }
   }
 }

@@ -14,9 +14,9 @@ extension ComposeConverter {
         : driver == "nvidia"
           || driver.isEmpty && (capabilities.contains("gpu") || !reserved.contains { $0 === request })
       guard isCard else {
-        request.dismiss()
-        note("This device is left out, since only NVIDIA's cards are scheduled. Add devices to config.", at: request)
-        continue
+        throw ComposeError(
+          "Only NVIDIA's cards are scheduled. Remove this device, or take over the job and add devices to config.",
+          at: request.place)
       }
       let names = ids.map { String($0.trimmingPrefix("nvidia.com/gpu=")) }
       var count = names.contains("all") ? 0 : names.count

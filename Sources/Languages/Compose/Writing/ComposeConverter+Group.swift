@@ -10,21 +10,18 @@ extension ComposeConverter {
       own.map { ComposePort(target: $0, published: service.isOnHost ? $0 : nil, isPublic: false) } + service.ports
     secrets.begin(service.name)
     var environment = (service["environment"]?.useMembers() ?? []).map {
-      (name: $0.name, text: secrets.hiding(variable: $0.name, $0.value.traced))
+      (name: $0.name, text: secrets.hiding(variable: $0.name, $0.value))
     }
     let check = try check(of: service, environment: &environment)
     let release = ComposeRelease(service: service)
     let aliases = names(of: service).enumerated().dropFirst().filter { $0.element.contains("_") }
-    if service.neverRestarts, !service.isStep {
-      note("If this fails after its release, it is started again.", at: service["restart"] ?? service.value)
-    }
     if service.pausesForVolume {
       note(
         "\(service.name) writes to a volume, so each release stops it first, and visitors get errors meanwhile. If two "
           + "instances can share its files, as with uploads but not with a database, add "
           + "deploy: {update_config: {order: start-first}}.", at: service.value)
     }
-    if let text = service.replicaNote(names: names(of: service), among: services) {
+    if let text = service.addressNote(names: names(of: service), among: services) {
       note(text, at: service["deploy"]?["replicas"] ?? service.value)
     }
 
@@ -87,21 +84,24 @@ extension ComposeConverter {
   }
 
   /// A check sees the task's environment but not its `secret` block, so `environment` gets the secrets that it needs.
-  private func check(of service: ComposeService, environment: inout [(name: String, text: String)]) throws -> JobText {
+  private func check(of service: ComposeService, environment: inout [(name: String, text: HiddenText)]) throws
+    -> JobText
+  {
     var check = JobText()
     guard let given = service["healthcheck"], let command = service.check.first, !service.isStep else {
       return check
     }
-    var words = secrets.hiding(words: Array(service.tracedCheck.dropFirst()), owner: service.name + "_CHECK")
     // The client would replace `${NAME}` itself, and the shell would then interpret the characters of the password.
-    for (name, text) in service.map("environment") where command.hasSuffix("sh") && text != text.shellQuoted {
-      words = words.map { $0.replacing("${\(name)}", with: "${\(name)-}") }
-    }
-    let arguments = words.map { word in
-      secrets.resolving(word) { name, mark in
-        if let holder = environment.first(where: { $0.text == mark }) { return "${\(holder.name)}" }
-        environment.append(("CHECK_" + name, mark))
-        return "${CHECK_\(name)}"
+    let delicate = service.map("environment").filter { command.hasSuffix("sh") && $0.text != $0.text.shellQuoted }
+    let arguments = secrets.hiding(words: Array(service.tracedCheck.dropFirst()), owner: service.name + "_CHECK").map {
+      $0.joined { text in
+        guard text.includes("${") else { return text }
+        return delicate.reduce(text) { $0.parts(separatedBy: "${\($1.name)}").joined(separator: "${\($1.name)-}") }
+      } secret: { index in
+        let whole = HiddenText(pieces: [.secret(index)])
+        if let holder = environment.first(where: { $0.text == whole }) { return "${\(holder.name)}" }
+        environment.append(("CHECK_" + secrets.items[index].name, whole))
+        return "${CHECK_\(secrets.items[index].name)}"
       }
     }
     check.set("type", "script")

@@ -1,19 +1,7 @@
 import Base
 
-/// Data goes into volumes, and small files travel with the job, since a task may run on any node.
+/// What becomes of each mount. Data goes into volumes, and small files travel with the job.
 extension ComposeConverter {
-  private struct MountedFile {
-    /// Where `job run` reads it; nil if the text stands in the Compose file.
-    var path: String?
-    let text: String
-    var isExecutable = false
-    var isSecret = false
-    /// Its name under the file's `secrets` or `configs`.
-    var name: String?
-    /// The running version's template, if this machine lacks the file or has the same.
-    var kept: ComposeMount.File?
-  }
-
   /// A running file of the mount that has the `path` on this machine.
   private func kept(_ file: ComposeMount.File, in path: String) -> MountedFile {
     MountedFile(
@@ -26,20 +14,14 @@ extension ComposeConverter {
     case volume
     case files([MountedFile])
     case leftOut(note: String)
+    case refused(String)
   }
-
-  /// The limits for one mount, well below those for a task's templates and for a job.
-  private static let filesMax = 100, bytesMax = 1 << 20
 
   /// Call it in the order in which the services start, because the first user of a volume fills it.
   func readMounts(of service: ComposeService) throws {
     secrets.begin(service.name)
     for (entry, target) in volumeEntries(of: service) { try read(entry, at: target, for: service) }
-    for entry in service["tmpfs"]?.elements ?? [] {
-      let (target, options) = try entry.string().cut(at: ":")
-      if options != nil { note("The options of this tmpfs are left out.", at: entry) }
-      service.tmpfs.append((target, nil))
-    }
+    for entry in service["tmpfs"]?.elements ?? [] { try readTmpfs(entry, for: service) }
     for kind in ["secrets", "configs"] {
       for entry in service[kind]?.elements ?? [] { try read(entry, of: kind, for: service) }
     }
@@ -47,6 +29,20 @@ extension ComposeConverter {
     if service.isDatabase, !service.isStep, service.mounts.isEmpty {
       note("\(service.name) has no volume, so an update or a stop deletes its data.", at: service.value)
     }
+  }
+
+  private func readTmpfs(_ entry: ComposeValue, for service: ComposeService) throws {
+    let (target, options) = try entry.string().cut(at: ":")
+    var bytes: Int?
+    for (name, value) in (options ?? "").fields(",").map({ $0.cut(at: "=") }) {
+      switch name {
+      case "rw", "noexec", "nosuid", "nodev": break
+      case "size": bytes = try ComposeValue(.text(value ?? ""), at: entry.place).byteCount()
+      case "mode", "uid", "gid": note("Every user of the container may write to this tmpfs.", at: entry)
+      default: throw ComposeError("A tmpfs cannot have \(name). Remove it, or use a volume.", at: entry.place)
+      }
+    }
+    service.tmpfs.append((target, bytes))
   }
 
   /// Of two mounts at one path, that of the later file counts.
@@ -74,7 +70,7 @@ extension ComposeConverter {
   }
 
   /// See `ComposeMount.source`.
-  private func source(_ path: String, written: String, _ entry: ComposeValue) -> String {
+  func source(_ path: String, written: String, _ entry: ComposeValue) -> String {
     if path.isWithin(entry.place.base) || written.first == "." { return "./" + host.relative(path) }
     return written.first == "~" ? written.normalizedPath : path
   }
@@ -92,7 +88,7 @@ extension ComposeConverter {
     guard let declared = project.root["volumes"]?.peek(source) else {
       throw ComposeError("Declare \(source) under the file's volumes, or write ./\(source).", at: entry.place)
     }
-    for key in ["name", "external"] { declared[key]?.dismiss() }
+    declared["name"]?.dismiss()
     if declared.peek("driver")?.text == "local" { declared["driver"]?.dismiss() }
     note("This volume is the application's own. What Docker has under its name is not copied.", at: declared)
     let volume = mount(source, at: target, isReadOnly, for: service)
@@ -129,9 +125,7 @@ extension ComposeConverter {
     return volume
   }
 
-  private func list(
-    _ source: String, at target: String, _ isReadOnly: Bool, label: String?, for service: ComposeService
-  ) {
+  func list(_ source: String, at target: String, _ isReadOnly: Bool, label: String?, for service: ComposeService) {
     var mount = ComposeMount(service: service.name, target: target)
     (mount.source, mount.isReadOnly, mount.label) = (source, isReadOnly, label)
     mounts.append(mount)
@@ -192,6 +186,7 @@ extension ComposeConverter {
     }
     switch fate {
     case .leftOut(let text): note(text, at: value)
+    case .refused(let text): throw ComposeError(text, at: value.place)
     case .files(let files):
       let isLacking = keptFiles(for: path, entry.source, at: entry.target, of: service) != nil
       let lacking = isLacking ? [path] : files.filter { $0.kept != nil }.compactMap(\.path).filter(isMissing)
@@ -205,8 +200,27 @@ extension ComposeConverter {
       list(entry.source, at: entry.target, entry.isReadOnly, label: nil, for: service)
       send(files, from: path, to: entry.target, entry.isReadOnly, for: service)
     case .volume:
+      if wouldLackFiles(path, entry) {
+        throw ComposeError(
+          "\(shown) would be empty, because a mount carries only text, up to 100 files and 1 MiB. COPY the folder into "
+            + "the image with a Dockerfile, or if it holds data, mount a named volume.", at: value.place)
+      }
       let volume = mount(entry.source, at: entry.target, entry.isReadOnly, for: service)
       note("\(shown) is the volume \(name(of: volume)), which starts without this machine's files.", at: value)
+    }
+  }
+
+  /// Whether a new volume would stand for a folder that the service is meant to find full. A folder of data that
+  /// something writes to is this machine's own, as a named volume is.
+  private func wouldLackFiles(_ path: String, _ entry: ComposeMountEntry) -> Bool {
+    guard case .folder = host.entry(path), host.running?.sources.values.contains(entry.source) != true,
+      host.running?.mounts.contains(where: { $0.label != nil && $0.label == labels[entry.source] }) != true,
+      files(at: path)?.isEmpty != true
+    else { return false }
+    let sharing = mountEntries.filter { $0.source.isWithin(entry.source) || entry.source.isWithin($0.source) }
+    return !sharing.contains { other in
+      let isData = !other.isOwn || Self.seemsData(other.path ?? "", at: other.target)
+      return !other.isReadOnly && isData && labels[other.source] != nil
     }
   }
 
@@ -224,8 +238,12 @@ extension ComposeConverter {
   private func fate(of path: String, _ entry: ComposeMountEntry, isNested: Bool) -> Fate {
     let (shown, target) = (host.relative(path), entry.target)
     guard entry.isOwn || !Self.belongsToSystem(path) else {
-      return .leftOut(
-        note: "\(path) is left out. It needs volumes { enabled = true } on the hosts, and volumes in config.")
+      if path.isOne(of: "/etc/localtime /etc/timezone") {
+        return .leftOut(note: "\(path) is left out, since hosts differ in their time zones. Set TZ in environment.")
+      }
+      return .refused(
+        "\(path) belongs to the host. Remove the mount, or take over the job and set volumes { enabled = true } on the "
+          + "hosts.")
     }
     if isSourceCode(path, of: entry.service) {
       return .leftOut(note: "The mount of the source code is left out, so the image has to contain it.")
@@ -239,9 +257,9 @@ extension ComposeConverter {
     }
     let hasExtension = path.lastComponent.dropLast(2).contains(".") && target.lastComponent.contains(".")
     if case .file = found {
-      return .leftOut(note: "\(shown) is left out: it is no text of at most 1 MiB. Put it in the image or a volume.")
+      return .refused("\(shown) is no UTF-8 text of at most 1 MiB. COPY it into the image, or keep it in a volume.")
     } else if found == .missing, hasExtension, !isData {
-      return .leftOut(note: "\(shown) is left out, because it does not exist.")
+      return .refused("\(shown) does not exist. Create it, or remove the mount.")
     } else if isFolder, !isData, context(of: entry.service).map(path.isWithin) == true, files(at: path) == nil {
       return .leftOut(note: "\(shown) is left out as a part of the source code, so the image has to contain it.")
     }
@@ -249,7 +267,7 @@ extension ComposeConverter {
   }
 
   /// The running version's files from a source of which this machine has none. Docker leaves an empty folder there.
-  private func keptFiles(for path: String, _ source: String, at target: String, of service: ComposeService)
+  func keptFiles(for path: String, _ source: String, at target: String, of service: ComposeService)
     -> [MountedFile]?
   {
     let sent = (host.running?.mounts ?? []).filter { !$0.files.isEmpty }
@@ -291,124 +309,5 @@ extension ComposeConverter {
     guard !target.contains("initdb"), !target.hasSuffix("/dashboards") else { return false }
     return ["/var/lib", "/data", "/config", "/bitnami"].contains(where: target.isWithin)
       || (path.lastComponent.nameParts + target.lastComponent.nameParts).contains { $0.isOne(of: names) }
-  }
-
-  /// The files at or below a path; nil if they are too many, too large, or not all text.
-  private func files(at root: String) -> [MountedFile]? {
-    // Of the mounted files, only secrets are remembered.
-    if let text = host.substitute(for: root) { return [MountedFile(path: root, text: text, isSecret: true)] }
-    var files: [MountedFile] = []
-    var paths = [root][...]
-    var total = 0
-    while let path = paths.popFirst() {
-      switch host.entry(path) {
-      case .missing, .other: return nil
-      case .folder(let names):
-        paths += names.sorted().filter { !$0.isOne(of: Self.ignoredFiles) }.map { path + "/" + $0 }
-        guard paths.endIndex <= Self.filesMax + 1 else { return nil }
-      case .file(let bytes, let isExecutable):
-        total += bytes
-        guard total <= Self.bytesMax, let text = host.text(path) else { return nil }
-        let isSecret = path.hasSuffix(".env") || secrets.occurs(in: text)
-        files.append(MountedFile(path: path, text: text, isExecutable: isExecutable, isSecret: isSecret))
-      }
-    }
-    return files
-  }
-
-  private static let ignoredFiles = ".git .gitkeep .gitignore .keep .DS_Store"
-
-  // MARK: Files
-
-  /// `kind` is `secrets` or `configs`.
-  private func read(_ entry: ComposeValue, of kind: String, for service: ComposeService) throws {
-    let name = try (entry["source"] ?? entry).string()
-    guard let declared = project.root[kind]?.peek(name) else {
-      throw ComposeError("Declare \(name) under the file's \(kind).", at: entry.place)
-    }
-    let path = try declared["file"].map { host.absolute(try $0.string(), from: $0.place.base) }
-    if let path, host.entry(path) != .missing { try declared["file"]?.requireLocalChoice(of: "a file") }
-    try declared["environment"]?.requireLocalChoice(of: "a variable")
-    try (entry["source"] ?? entry).requireLocalChoice(of: "one of the \(kind)")
-    let text = declared["content"]?.text ?? declared["environment"]?.text.flatMap { project.variables.values[$0] }
-    let target = host.absolute(entry["target"]?.text ?? name, from: kind == "secrets" ? "/run/secrets" : "/")
-    let key = path.map { source($0, written: declared["file"]?.text ?? "", declared) } ?? kind + ":" + name
-    list(key, at: target, true, label: nil, for: service)
-    if let path, let kept = keptFiles(for: path, key, at: target, of: service) {
-      note("\(host.relative(path)) is not here, so that of the running version is used.", at: declared)
-      return send(kept, from: path, to: target, true, for: service)
-    }
-    guard var files = path.flatMap(files(at:)) ?? text.map({ [MountedFile(text: $0)] }) else {
-      let source = path.map { "\(host.relative($0)) is missing, or is no small text file" } ?? "it has no value here"
-      throw ComposeError("\(service.name) needs \(name), but \(source). Give it a file.", at: declared.place)
-    }
-    let isSecret = kind == "secrets" || holdsSecret(declared)
-    for index in files.indices where isSecret || secrets.occurs(in: files[index].text) {
-      files[index].isSecret = true
-    }
-    if files.count == 1 { files[0].name = name }
-    send(files, from: path ?? "", to: target, true, for: service)
-  }
-
-  private func send(
-    _ files: [MountedFile], from root: String, to target: String, _ isReadOnly: Bool, for service: ComposeService
-  ) {
-    service.mountedTexts += files.map(\.text)
-    // Nothing in secrets/ can be executed.
-    let folder = files.contains(where: \.isSecret) && !files.contains(where: \.isExecutable) ? "secrets/" : "local/"
-    let place = (folder + target.lastComponent).unlike(service.binds.map { $0.cut(at: ":").head })
-    service.binds.append("\(place):\(target)\(isReadOnly ? ":ro" : "")")
-    let areAlike = files.allSatisfy { file in
-      file.kept == nil && !file.isSecret && !file.text.isEmpty && file.isExecutable == files[0].isExecutable
-        && file.path?.lastComponent.first != "." && !file.text.contains("[[nomad")
-    }
-    if areAlike, case .folder(let names) = host.entry(root), !names.contains(".git") {
-      // One block for the whole folder also takes the files that are added later, such as migrations.
-      let source = host.relative(root)
-      let each = { (folder: String) in JobText.quote(folder).dropLast() + "/${template.value}\"" }
-      return service.templates.block("dynamic", "template") { dynamic in
-        let all = "fileset(\(JobText.quote(source)), \"**\")"
-        dynamic.set("for_each", expression: "[for name in \(all) : name if substr(basename(name), 0, 1) != \".\"]")
-        dynamic.block("content") {
-          $0.set("destination", expression: String(each(place)))
-          $0.set("perms", files.first?.isExecutable == true ? "755" : nil)
-          $0.set("left_delimiter", "[[nomad")
-          $0.set("data", expression: "file(\(each(source)))")
-        }
-      }
-    }
-    for file in files {
-      let destination = place + (file.path ?? "").dropFirst(root.count)
-      service.templates.block("template") { template in
-        template.set("destination", destination)
-        template.set("perms", file.isExecutable ? "755" : nil)
-        writeContent(of: file, named: file.name ?? destination.lastComponent, to: &template)
-      }
-    }
-  }
-
-  private func writeContent(of file: MountedFile, named name: String, to template: inout JobText) {
-    if file.text.isEmpty { return template.set("data", "{{/* empty */}}") }
-    if file.isSecret {
-      let index = secrets.store(file.text, as: name)
-      let item = item(of: secrets.items[index].name)
-      return template.set("data", ComposeConversion.template(reading: item, at: variablePath))
-    }
-    if let kept = file.kept {
-      template.set("left_delimiter", kept.delimiter)
-      return template.set("data", kept.text)
-    }
-    if file.text.contains("{{") {
-      var delimiter = "[[nomad"
-      while file.text.contains(delimiter) { delimiter = "[" + delimiter }
-      template.set("left_delimiter", delimiter)
-    }
-    if let path = file.path {
-      template.set("data", expression: "file(\(JobText.quote(host.relative(path))))")
-    } else if file.text.last == "\n", !file.text.contains("EOT") {
-      template.set("data", expression: "<<EOT\n\(JobText.escapingTemplates(file.text))EOT")
-    } else {
-      template.set("data", file.text)
-    }
   }
 }

@@ -1,48 +1,8 @@
 import Base
 import IngressRecords
 
-/// A `port` block.
-struct ComposePort: Hashable {
-  let target: Int
-  /// Nil for any free port.
-  var published: Int?
-  var isPublic = true
-
-  var label: String { isPublic ? published.map { "public_\($0)" } ?? "to_\(target)" : "private_\(target)" }
-}
-
-/// Ports, names and Traefik's labels.
+/// Names and Traefik's labels.
 extension ComposeConverter {
-  private static let rangeMax = 128
-
-  /// The ports that stay published. The routes of all services must have been read.
-  func publicPorts(of service: ComposeService) -> [ComposePort] {
-    var ports: [ComposePort] = []
-    let usesIngress = services.contains { !$0.endpoints.isEmpty }
-    for binding in service.bindings where binding.isPublished {
-      let (entry, targets, published) = (binding.entry, binding.targets, binding.published)
-      let isOfIngress = published == [80] || published == [443]
-      if !binding.isUDP, let route = service.hosts.first(where: { [$0.port] == targets }) {
-        note("This port is not published, because https://\(route.name) leads to it.", at: entry)
-      } else if let address = binding.address {
-        note("The port on \(address) stays private. Tasks reach it as \(service.name):\(targets[0]).", at: entry)
-      } else if isOfIngress, usesIngress {
-        note("The ingress has this port and ends TLS. \(service.name) must not redirect to HTTPS itself.", at: entry)
-      } else if targets.count > Self.rangeMax {
-        note("A range of more than \(Self.rangeMax) ports is left out. Use network_mode: host.", at: entry)
-      } else if !service.isOnHost {
-        let isStatic = published.count == targets.count
-        if isOfIngress { note("This port is taken where the ingress runs. Use -host NAME for HTTPS.", at: entry) }
-        if !isStatic, !published.isEmpty { note("Any free port is used, not one of this range.", at: entry) }
-        if isStatic, service.count > 1 { note("With this port, each instance needs a host of its own.", at: entry) }
-        if service.isDatabase { note("This makes a database public. The other services need no port.", at: entry) }
-        ports += targets.indices.map { ComposePort(target: targets[$0], published: isStatic ? published[$0] : nil) }
-      }
-    }
-    // The driver publishes every port for both TCP and UDP.
-    return ports.distinct
-  }
-
   /// The name that others look up. The clients' DNS has no names with dots.
   static func hostName(_ name: String) -> String { name.contains(".") ? name.slug : name }
 
@@ -51,7 +11,7 @@ extension ComposeConverter {
     let networks = service["networks"]?.useMembers() ?? []
     var aliases = [service["container_name"], service["hostname"]].compactMap { $0 }
     aliases += networks.flatMap { $0.value["aliases"]?.elements ?? [] }
-    aliases += services.flatMap { $0["links"]?.elements ?? [] }.filter { $0.text?.cut(at: ":").head == service.name }
+    aliases += links[service.name] ?? []
     let all = [(service.name, service.value)] + aliases.map { ($0.text?.fields(":").last ?? "", $0) }
     var names = [Self.hostName(service.name)]
     for (name, value) in all where !name.isEmpty {
@@ -77,8 +37,8 @@ extension ComposeConverter {
   }
 
   /// Sets a service's `endpoints`, and adds to `routes`. The `hosts` of all services must have been assigned.
-  func readRoutes(of service: ComposeService) {
-    if let port = portForLabels(of: service) { service.endpoints = [(port, tags(of: service))] }
+  func readRoutes(of service: ComposeService) throws {
+    if let port = portForLabels(of: service) { service.endpoints = [(port, try tags(of: service))] }
     for port in service.hosts.map(\.port).distinct where port != service.endpoints.first?.port {
       let rule = Self.rule(for: service.hosts.filter { $0.port == port }.map(\.name))
       service.endpoints.append((port, ["traefik.enable=true", "\(router(service, port)).rule=\(rule)"]))
@@ -109,7 +69,7 @@ extension ComposeConverter {
 
   /// The Traefik labels of a service as tags. A given host name takes the place of the first one in the rules, so that
   /// paths and access checks apply to it too.
-  private func tags(of service: ComposeService) -> [String] {
+  private func tags(of service: ComposeService) throws -> [String] {
     var labels = service.traefikLabels
     let site = services.filter { $0.labelledHost == service.labelledHost && (service.hosts.isEmpty || $0 === service) }
     let names = site.flatMap { other in other.hosts.filter { $0.port == portForLabels(of: other) }.map(\.name) }
@@ -123,8 +83,7 @@ extension ComposeConverter {
     var tags = ["traefik.enable=true"]
     for (key, value) in labels where key != "traefik.enable" && !key.hasPrefix("traefik.docker.") {
       if key.hasPrefix("traefik.tcp.") || key.hasPrefix("traefik.udp.") {
-        note("The label is left out, because the ingress routes only HTTP. Publish a port instead.", at: value)
-        continue
+        throw ComposeError("The ingress routes only HTTP. Remove this label, and publish a port.", at: value.place)
       }
       var text = value.text ?? ""
       switch key.nameParts.last {
@@ -142,7 +101,10 @@ extension ComposeConverter {
           note("The ingress refuses this rule until it has a Host(`name`), in the syntax of Traefik 3.", at: value)
         }
       default:
-        if secrets.occurs(in: text) { note("A tag cannot hide a secret, so the job file shows this.", at: value) }
+        guard key.lowercased().hasSuffix(".basicauth.users") || !secrets.hasKnownPassword(in: text) else {
+          throw ComposeError(
+            "The label \(key) has a password, which every reader of the job would see. Take it out.", at: value.place)
+        }
       }
       // A refused tag stays, because it may be an access check, without which the service should have no routes.
       if let refusal = host.refusalOfTag("\(key)=\(text)") { note(refusal, at: value) }

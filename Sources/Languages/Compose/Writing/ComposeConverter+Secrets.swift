@@ -3,29 +3,32 @@ import IngressRecords
 
 /// Which variables are secret, and where they may stand.
 extension ComposeConverter {
-  /// A variable is a secret by its name or its looks, or because the files use it as one somewhere.
+  /// A variable is a password by its name or its looks, or because the files use it as one somewhere.
   func learnSecrets() throws {
     secrets.ordinaryWords.formUnion([project.name] + services.flatMap { [$0.name, $0.repository] })
     for (name, value) in project.variables.uses { secrets.learn(name, value) }
-    for (name, text) in services.flatMap({ $0.map("environment") }) { secrets.learn(name, text) }
+    for service in services { for (name, text) in service.map("environment") { secrets.learn(name, text) } }
+    secretFiles = Set(project.files.filter { !$0.isYAML }.map { host.absolute($0, from: host.directory) })
+    secretFiles.insert(host.absolute(".env", from: project.root.place.base))
     for (_, declared) in project.root.peek("secrets")?.members ?? [] {
+      if let file = declared.peek("file"), let path = file.text {
+        secretFiles.insert(host.absolute(path, from: file.place.base))
+      }
       guard let name = declared.peek("environment")?.text, let value = project.variables.values[name] else { continue }
       secrets.declare(.init(name: name, value: value))
     }
-    var trial = secrets
     for service in services {
       let maps = [service.value.peek("environment"), service.value.peek("build")?.peek("args")]
-      for (name, value) in maps.flatMap({ $0?.members ?? [] }) + service.labels {
-        _ = trial.hiding(variable: name, value.traced)
+      for (name, value) in maps.flatMap({ $0?.members ?? [] }) + service.labels where !value.traced.sources.isEmpty {
+        secrets.suspect(secrets.spans(ofVariable: name, value.traced))
       }
       for words in try ["entrypoint", "command"].map({ try service[$0]?.tracedWords() ?? [] }) + [service.tracedCheck] {
-        _ = trial.hiding(words: words, owner: service.name)
+        secrets.suspect(secrets.spans(ofWords: words, owner: service.name).flatMap { $0 })
       }
     }
-    for item in trial.items { secrets.suspect(.init(name: item.source, value: item.value)) }
   }
 
-  /// Refuses each secret that stands where the job cannot refer to it. The table says where it can, so a key that
+  /// Refuses each password that stands where the job cannot refer to it. The table says where it can, so a key that
   /// nobody has thought about is safe.
   func requireSecrecy(of surveys: [ComposeSurvey]) throws {
     for (name, key, value) in surveys.flatMap(\.used) where key.secrecy != .local {
@@ -58,14 +61,8 @@ extension ComposeConverter {
     }
   }
 
-  /// Whether a secret variable goes into the text of one of the file's `configs`.
-  func holdsSecret(_ declared: ComposeValue) -> Bool {
-    let variable = declared["environment"]?.text.flatMap(project.variables.traced)
-    return (declared["content"]?.traced ?? variable)?.sources.contains(where: isOrHoldsSecret) == true
-  }
-
   private func isOrHoldsSecret(_ source: TracedText.Source) -> Bool {
-    secrets.isSecret(source) || ComposeSecrets.hasPasswordInURL(source.value)
+    secrets.isPassword(source) || !source.value.passwordsInURLs.isEmpty
   }
 
   private func refuseSecret(in text: TracedText, of key: String, at value: ComposeValue, exceptPaths: Bool = false)

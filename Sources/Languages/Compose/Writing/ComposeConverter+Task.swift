@@ -17,20 +17,27 @@ extension ComposeConverter {
     shmall shmmax
     """
 
-  /// The secrets in `environment` are already marks.
+  /// Without these, programs only lose priority or locked memory.
+  private static let tuningCapabilities = "ipc_lock sys_nice sys_resource"
+  /// What clients wait by default for a task of a Compose service, in seconds.
+  private static let graceMax = 3600
+
   func writeTask(
-    _ service: ComposeService, environment: [(name: String, text: String)], ports: [ComposePort], to task: inout JobText
+    _ service: ComposeService, environment: [(name: String, text: HiddenText)], ports: [ComposePort],
+    to task: inout JobText
   ) throws {
     // The client chooses NVIDIA's runtime by itself for a task with a card.
-    if service.wantsDevices, service.value.peek("runtime")?.text == "nvidia" { service["runtime"]?.dismiss() }
+    if let runtime = service["runtime"], runtime.text != "runc", !(service.wantsDevices && runtime.text == "nvidia") {
+      throw Self.unsupported("This runtime", needing: "allow_runtimes", at: runtime)
+    }
     let resources = service["deploy"]?["resources"]
     let limit = try Self.megabytes(resources?["limits"]?["memory"] ?? service["mem_limit"])
     let reserved =
       try Self.megabytes(resources?["reservations"]?["memory"] ?? service["mem_reservation"])
       ?? min(limit ?? Self.usualReservation, Self.reservationMax)
     let grace = try service["stop_grace_period"]?.seconds()
-    if let given = service["stop_grace_period"], grace ?? 0 > 30 {
-      note("More than 30 seconds need max_kill_timeout on the hosts.", at: given)
+    if let given = service["stop_grace_period"], grace ?? 0 > Self.graceMax {
+      throw ComposeError("A host waits at most an hour for a container to stop. Write 1h.", at: given.place)
     }
     let signal = try service["stop_signal"]?.string().uppercased() ?? (service.isPostgres ? "INT" : nil)
 
@@ -38,6 +45,11 @@ extension ComposeConverter {
     task.set("user", try service["user"]?.string())
     task.set("kill_signal", signal.map { "SIG" + $0.trimmingPrefix("SIG") })
     task.set("kill_timeout", "\(grace ?? (service.isDatabase ? 30 : 10))s")
+    // With its own restart policy, the step is to be tried again.
+    if service.mayFail, service.restart == nil || service.neverRestarts {
+      task.comment("Those who wait for it do not require it, so no exit code fails the release.")
+      task.set("success_exit_codes", expression: "range(1, 256)")
+    }
     try task.block("config") { config in
       try writeProgram(of: service, to: &config)
       config.set("ports", list: service.isOnHost ? [] : ports.map(\.label))
@@ -48,8 +60,8 @@ extension ComposeConverter {
       config.comment("The most memory that it may use, in MB. resources.memory is what is reserved for it.")
       config.set("memory_hard_limit", hardLimit)
     }
-    task.set("env", map: environment) { referring(JobText.quote($0)) }
-    if task.text.contains("${secret.job.") {
+    task.set("env", map: environment) { quote($0, of: service, escaping: JobText.escaped) }
+    if service.refersToSecrets {
       task.block("secret", "job") {
         $0.set("provider", "nomad")
         $0.set("path", variablePath)
@@ -85,32 +97,38 @@ extension ComposeConverter {
     return max(100, Int(cores * (given === limit ? 250 : 1000)))
   }
 
-  private func referring(_ quoted: String) -> String {
-    secrets.resolving(quoted) { name, _ in "${secret.job.\(item(of: name))}" }
+  private func quote(_ text: HiddenText, of service: ComposeService, escaping: (String) -> String) -> String {
+    let inside = text.joined(literal: escaping) { index in
+      service.refersToSecrets = true
+      return "${secret.job.\(secrets.items[index].key)}"
+    }
+    return "\"" + inside + "\""
   }
 
-  private func quoteForDriver(_ text: String) -> String { referring(JobText.quoteForDriver(text)) }
+  private func quoteForDriver(_ text: HiddenText, of service: ComposeService) -> String {
+    quote(text, of: service) { JobText.escaped(JobText.escapingTemplates($0)) }
+  }
 
   private func writeProgram(of service: ComposeService, to config: inout JobText) throws {
     config.set("image", service.image)
-    config.set("force_pull", if: service["pull_policy"]?.text == "always")
+    // A deploy asks the registry again for such an image, and pins it. That also serves `daily` and its like.
+    let pulls = service["pull_policy"]?.text?.isOne(of: "missing if_not_present build never") == false
+    config.set("force_pull", if: pulls && service["build"] == nil)
     for (key, name) in [("entrypoint", "entrypoint"), ("command", "args")] {
       guard let given = service[key] else { continue }
-      let words = secrets.hiding(words: try given.tracedWords(), owner: service.name)
-      if given.text != nil, words.contains(where: { $0.isOne(of: "&& || | ; >") }) {
+      let words = try given.tracedWords()
+      if given.text != nil, words.contains(where: { $0.text.isOne(of: "&& || | ; >") }) {
         note("No shell reads this line, so its operators are plain arguments. Use sh -c.", at: given)
       }
       if words.isEmpty, key == "entrypoint" { config.set(name, expression: "[]") }
-      config.set(name, list: words, quote: quoteForDriver)
+      config.set(name, list: secrets.hiding(words: words, owner: service.name)) { quoteForDriver($0, of: service) }
     }
     config.set("work_dir", try service["working_dir"]?.string())
   }
 
   private func writeOptions(of service: ComposeService, to config: inout JobText) throws {
     // DNS has no instance whose check fails, so a container that calls itself by name needs that in its /etc/hosts.
-    let own = service.check + service.map("environment").map(\.text) + (service["command"]?.texts ?? [])
-    let words = service.check.isEmpty ? [] : own.flatMap { $0.split { !$0.isOfName && $0 != "-" } }
-    let called = names(of: service).first { words.contains($0[...]) }
+    let called = service.check.isEmpty ? nil : names(of: service).first { service.mentions($0, inFiles: false) }
     let mode = service["network_mode"]
     if let name = try service["hostname"]?.string() ?? (service.isOnHost ? nil : called) {
       config.set("hostname", name)
@@ -120,10 +138,7 @@ extension ComposeConverter {
       config.set("hostname", expression: name)
     }
     if let mode, mode.text?.isOne(of: "host none") == true { config.set("network_mode", mode.text) }
-    if let hosts = service["extra_hosts"] {
-      let entries = hosts.useMembers().flatMap { name, value in value.texts.map { "\(name):\($0)" } } + hosts.texts
-      config.set("extra_hosts", list: entries.map { $0.replacing("=", with: ":") })
-    }
+    config.set("extra_hosts", list: Self.hostEntries(service["extra_hosts"]))
     for (key, name) in [
       ("init", "init"), ("tty", "tty"), ("stdin_open", "interactive"), ("read_only", "readonly_rootfs"),
     ] {
@@ -133,14 +148,14 @@ extension ComposeConverter {
     config.set(
       "pids_limit", try (service["deploy"]?["resources"]?["limits"]?["pids"] ?? service["pids_limit"])?.integer())
     config.set("group_add", list: service["group_add"]?.texts ?? [])
-    writeRestricted(of: service, to: &config)
+    try writeRestricted(of: service, to: &config)
     let limits = (service["ulimits"]?.useMembers() ?? []).map { name, value in
       (name, [value["soft"], value["hard"]].map { ($0 ?? value).text ?? "" }.joined(separator: ":"))
     }
     config.set("ulimit", map: limits)
     let labels = service.labels.filter { !TraefikTags.isForTraefik($0.name) && $0.name != ComposeService.accessLabel }
-      .map { ($0.name, secrets.hiding(variable: $0.name, $0.value.traced)) }
-    config.set("labels", map: labels, quote: quoteForDriver)
+      .map { ($0.name, secrets.hiding(variable: $0.name, $0.value)) }
+    config.set("labels", map: labels) { quoteForDriver($0, of: service) }
     config.block("healthchecks") { $0.set("disable", if: service.disablesCheck) }
     for (target, bytes) in service.tmpfs {
       config.block("mount") { mount in
@@ -151,23 +166,39 @@ extension ComposeConverter {
     }
   }
 
-  /// Keeps the values that clients allow by default. With any other, the task would not start.
-  private func writeRestricted(of service: ComposeService, to config: inout JobText) {
-    func allowed(_ key: String, needing setting: String, _ isAllowed: (String) -> Bool) -> [String] {
+  /// The `extra_hosts` of a service or a build, each as `NAME:ADDRESS`.
+  static func hostEntries(_ hosts: ComposeValue?) -> [String] {
+    guard let hosts else { return [] }
+    let entries = hosts.useMembers().flatMap { name, value in value.texts.map { "\(name):\($0)" } } + hosts.texts
+    return entries.map { $0.replacing("=", with: ":") }
+  }
+
+  /// The refusal of what a job can only have if the operator allows it.
+  static func unsupported(_ what: String, needing setting: String, at value: ComposeValue) -> ComposeError {
+    ComposeError(
+      "\(what) cannot be converted. Remove it, or take over the job and set \(setting) on the hosts.", at: value.place)
+  }
+
+  /// Refuses the values that clients do not allow by default. With those, the task would not start.
+  private func writeRestricted(of service: ComposeService, to config: inout JobText) throws {
+    func capability(_ text: String) -> String { String(text.lowercased().trimmingPrefix("cap_")) }
+    func allowed(_ key: String, needing setting: String, _ isAllowed: (String) -> Bool) throws -> [String] {
       guard let given = service[key] else { return [] }
       let all = given.texts + given.members.map(\.name)
       for text in all where !isAllowed(text) {
+        guard capability(text).isOne(of: Self.tuningCapabilities) else {
+          throw Self.unsupported("\(text) in \(key)", needing: setting, at: given)
+        }
         note("\(text) is left out of \(key). It needs \(setting) on the hosts.", at: given)
       }
       return all.filter(isAllowed)
     }
-    func capability(_ text: String) -> String { String(text.lowercased().trimmingPrefix("cap_")) }
-    let added = allowed("cap_add", needing: "allow_caps") { capability($0).isOne(of: Self.capabilities) }
+    let added = try allowed("cap_add", needing: "allow_caps") { capability($0).isOne(of: Self.capabilities) }
     config.set("cap_add", list: added.map(capability))
     config.set("cap_drop", list: (service["cap_drop"]?.texts ?? []).map(capability))
-    let options = allowed("security_opt", needing: "allow_security_opts") { $0.hasPrefix("no-new-privileges") }
+    let options = try allowed("security_opt", needing: "allow_security_opts") { $0.hasPrefix("no-new-privileges") }
     config.set("security_opt", list: options)
-    let sysctls = allowed("sysctls", needing: "allow_privileged") {
+    let sysctls = try allowed("sysctls", needing: "allow_privileged") {
       $0.fields(".").last?.isOne(of: Self.sysctls) == true
     }
     config.set("sysctl", map: service.map("sysctls").filter { sysctls.contains($0.name) })

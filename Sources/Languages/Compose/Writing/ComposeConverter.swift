@@ -12,14 +12,21 @@ final class ComposeConverter {
   var volumes: [ComposeVolume] = []
   /// By source, the label of its volume.
   var labels: [String: String] = [:]
+  /// Those of all services.
+  var mountEntries: [ComposeMountEntry] = []
   var mounts: [ComposeMount] = []
   var routes: [ComposeConversion.Route] = []
-  var secrets = ComposeSecrets()
+  let secrets: ComposeSecrets
+  /// See `ComposeConversion.secretFiles`.
+  var secretFiles: Set<String> = []
+  /// By path, what `files(at:)` has found. Many services may mount the same.
+  var mountedFiles: [String: [MountedFile]?] = [:]
+  /// By the service that they lead to, the entries of all `links`.
+  private(set) lazy var links: [String: [ComposeValue]] = Dictionary(
+    grouping: services.flatMap { $0["links"]?.elements ?? [] }
+  ) { ($0.text ?? "").cut(at: ":").head }
   private var notes: ComposeNotes
   private let surveys: [ComposeSurvey]
-
-  /// The servers' limit for the items of one variable.
-  private static let variableBytesMax = 64 << 10
 
   /// The folders that the client mounts into every container.
   private static let reservedTargets = ["/alloc", "/alloc/logs", "/local", "/secrets"]
@@ -29,6 +36,7 @@ final class ComposeConverter {
     self.notes = notes
     self.fence = fence
     host = fence.host
+    secrets = ComposeSecrets(key: fence.host.secretItem)
     var members = project.services
     // The order decides who fills a volume, and how secrets are named. So a release does not take it from the file.
     if let running = fence.host.running, !(PlantedBugs.areCompiledIn && running.followsOrderOfFile) {
@@ -52,11 +60,6 @@ final class ComposeConverter {
 
   func service(_ name: String) -> ComposeService? { services.first { $0.name == name } }
 
-  /// The item of the variable that holds a stored secret.
-  func item(of secret: String) -> String {
-    host.secretItem(secret, secrets.items.first { $0.name == secret }?.value ?? "")
-  }
-
   func conversion(hosts: [String]) throws -> ComposeConversion {
     for (text, place) in surveys.flatMap(\.notes) { notes.add(text, at: place) }
     try learnSecrets()
@@ -71,13 +74,17 @@ final class ComposeConverter {
       note("\(name) is not served, because a -host of this or an earlier deploy replaces every x-host.", at: entry)
     }
     retireBypassedProxies()
-    for service in services { readRoutes(of: service) }
-    for service in services where service.count > 0 { service.ports = publicPorts(of: service) }
+    for service in services { try readRoutes(of: service) }
+    let usesIngress = services.contains { !$0.endpoints.isEmpty }
+    for service in services where service.count > 0 {
+      service.ports = try publicPorts(of: service, usesIngress: usesIngress)
+    }
     ComposeRelease.chooseCanaries(among: services)
     let builds = try chooseBuilds()
     var groups = JobText()
     for service in services { try groups.block("group", service.name) { try writeGroup(service, to: &$0) } }
     noteTheRest()
+    if host.running == nil { noteComposedText(in: groups) }
 
     var job = JobText()
     job.block("job", project.name) { body in
@@ -85,15 +92,19 @@ final class ComposeConverter {
       body.block("meta") { $0.set("nomadd_network", "closed") }
       body.append(groups)
     }
+    let active = Set(project.services.map(\.name))
+    let unpulled = services.filter { $0["build"] == nil && $0["pull_policy"]?.text == "never" }
     return ComposeConversion(
       name: project.name, job: try formatted(job), variablePath: variablePath,
-      secrets: secrets.items.map { .init(name: $0.name, value: $0.value, readers: $0.readers.sorted()) },
-      volumes: try volumes.map {
-        .init(
-          name: name(of: $0), specification: try formatted(specification(of: $0)),
-          companion: companion(of: $0).map(name))
+      secrets: secrets.items.map {
+        .init(name: $0.name, value: $0.value, isPassword: $0.isPassword, readers: $0.readers.sorted())
+      },
+      volumes: volumes.map {
+        .init(name: name(of: $0), specification: specification(of: $0).text, companion: companion(of: $0).map(name))
       }, mounts: mounts, hosts: hosts, builds: builds, routes: routes.distinct, notes: notes.lines,
-      files: project.files, outsideFiles: fence.outsideFiles.sorted())
+      files: project.files, outsideFiles: fence.outsideFiles.sorted(), secretFiles: secretFiles.sorted(),
+      inactiveServices: (project.root.peek("services")?.members ?? []).map(\.name).filter { !active.contains($0) },
+      localImages: unpulled.map(\.image))
   }
 
   private func formatted(_ body: JobText) throws -> String {
@@ -106,11 +117,20 @@ final class ComposeConverter {
     }
   }
 
+  /// A release keeps all bytes, but the language of a job file cannot.
+  private func noteComposedText(in groups: JobText) {
+    let texts = [groups.text] + mountedFiles.values.flatMap { $0 ?? [] }.map(\.text)
+    guard texts.contains(where: { $0.utf8.contains { $0 >= 0xCC } && !$0.normalized.utf8.elementsEqual($0.utf8) })
+    else {
+      return
+    }
+    note(
+      "A job file joins letters with their accents (NFC). To keep every byte, deploy the Compose file.",
+      at: project.root)
+  }
+
   private func noteTheRest() {
     let root = project.root
-    if secrets.items.reduce(0, { $0 + $1.name.utf8.count + $1.value.utf8.count }) > Self.variableBytesMax {
-      note("The secrets exceed the 64 KiB of a variable. Take the passwords out of large mounted files.", at: root)
-    }
     for proxy in replaced {
       let reason = proxy.isProxy ? "the ingress takes its place" : "it manages containers through Docker's socket"
       note("\(proxy.name) is left out with its settings, because \(reason).", at: proxy.value)
@@ -153,6 +173,7 @@ final class ComposeConverter {
       guard other.count > 0, service.awaited[name] == nil else { continue }
       switch condition {
       case "service_completed_successfully":
+        other.mayFail = isOptional && (other.mayFail || !other.isStep)
         other.isStep = true
         service.awaited[name] = .completed
       case "service_healthy": service.awaited[name] = .healthy
@@ -167,11 +188,12 @@ final class ComposeConverter {
   private func startOrder() throws -> [ComposeService] {
     var order: [ComposeService] = []
     var rest = services
+    var names = Set(rest.map(\.name))
     while let first = rest.first {
-      let names = Set(rest.map(\.name))
       guard let next = rest.firstIndex(where: { names.isDisjoint(with: $0.awaited.keys) }) else {
         throw ComposeError("The dependencies of \(first.name) form a cycle.", at: first.value.place)
       }
+      names.remove(rest[next].name)
       order.append(rest.remove(at: next))
     }
     return order

@@ -21,7 +21,8 @@ struct ComposeRelease {
     let running = services.filter { !$0.isStep && !$0.isDatabase && $0.count > 0 }
     var pairs: [(front: ComposeService, backend: ComposeService)] = []
     for front in running where !front.endpoints.isEmpty || !front.ports.isEmpty {
-      for backend in running where backend !== front {
+      for backend in running
+      where backend !== front && (front.forwardedPort(to: backend) != nil || front.awaited[backend.name] != nil) {
         let port = front.forwardedPort(to: backend)
         backend.backendPort = backend.backendPort ?? port
         let isOwnServer = backend["build"] != nil && backend["expose"] != nil && front.awaited[backend.name] != nil
@@ -86,9 +87,13 @@ struct ComposeRelease {
       $0.set("interval", "\((attempts + 1) * (delay + (service.isStep ? 86400 : 60)))s")
     }
     if !service.isStep {
+      // Once the file's own attempts are used up, only the loss of its host or a release starts it again.
+      let staysDown = service.neverRestarts || limit != nil
       group.block("reschedule") {
-        $0.set("delay", "5s")
-        $0.set("max_delay", "1m")
+        $0.set("delay", staysDown ? nil : "5s")
+        $0.set("max_delay", staysDown ? nil : "1m")
+        $0.set("attempts", staysDown ? 0 : nil)
+        if staysDown { $0.set("unlimited", expression: "false") }
       }
     }
     group.comment("The first instance that fails brings the former version back.")
@@ -102,12 +107,16 @@ struct ComposeRelease {
     }
   }
 
-  /// A minute more than Compose waits before it calls a new container unhealthy, and at most a day.
+  /// A minute more than Compose waits before it calls a new container unhealthy, and at most a day. An instance may
+  /// have to wait for its predecessor to stop, which the minute covers unless the file allows longer.
   private func deadlineSeconds() throws -> Int? {
-    guard let check = service["healthcheck"], !service.isStep else { return nil }
+    let grace = max(0, (try service["stop_grace_period"]?.seconds() ?? 0) - 30)
+    guard let check = service["healthcheck"], !service.isStep else {
+      return grace == 0 ? nil : Self.deadlineSecondsMin + grace
+    }
     let interval = min(try check["interval"]?.seconds() ?? 30, 86400)
     let retries = try check["retries"]?.integer() ?? 3
     let start = try check["start_period"]?.seconds() ?? 0
-    return min(max(Self.deadlineSecondsMin, 60 + start + retries * interval), 86400)
+    return min(max(Self.deadlineSecondsMin, 60 + start + retries * interval) + grace, 86400)
   }
 }

@@ -1,215 +1,261 @@
-import Base
+/// A text in which references to items of the job's variable stand for its secrets.
+struct HiddenText: Equatable {
+  enum Piece: Equatable {
+    case literal(String)
+    /// A position in `ComposeSecrets.items`.
+    case secret(Int)
+  }
 
-/// Finds passwords, and keeps them as the items of the job's variable.
+  var pieces: [Piece]
+
+  func joined(literal: (String) -> String, secret: (Int) -> String) -> String {
+    pieces.map { piece in
+      switch piece {
+      case .literal(let text): literal(text)
+      case .secret(let index): secret(index)
+      }
+    }.joined()
+  }
+}
+
+/// Decides which parts of a text stay out of the job, and keeps them as the items of the job's variable.
 ///
-/// What comes from a secret variable is hidden because of that, wherever it stands. Only a password that is written
-/// into a text has to be recognised by its surroundings.
+/// A value is a *secret* because of where it comes from: all that the Compose file takes from the shell, from `.env`
+/// or from an `env_file` is one. A *password* is a value that also looks like one, by its name, its form or its
+/// surroundings. It is a secret even if the Compose file has it, is refused where the job cannot hide it, and is
+/// recognised in other texts.
 ///
-/// Calling order: `learn` for every variable, `begin` for a service, `hiding` for each of its texts, and `resolving`
-/// once that text is quoted. In between, a secret is a *mark*: a private-use character, which all quoting leaves alone.
-struct ComposeSecrets {
-  private(set) var items: [(name: String, value: String, source: String, readers: Set<String>)] = []
+/// Calling order: `learn` and `declare` for every variable, `suspect`, and then `begin` for each service before its
+/// texts are hidden.
+final class ComposeSecrets {
+  typealias Source = TracedText.Source
+  typealias Run = (text: String, sources: [Source])
+
+  /// The bytes of a text that are to be hidden.
+  struct Span {
+    var range: Range<Int>
+    /// What its item is named after.
+    var name: String
+    var isPassword: Bool
+    /// The variable whose whole value it is.
+    var source: Source?
+  }
+
+  struct Item {
+    let name: String
+    let value: String
+    /// The name under which the job finds it; see `ComposeHost.secretItem`.
+    let key: String
+    var isPassword: Bool
+    var readers: Set<String>
+  }
+
+  private(set) var items: [Item] = []
+  /// By the bytes of an item's source and value, its position.
+  private var positions: [[UInt8]: Int] = [:]
+  private var takenNames: Set<String> = []
   private var service = ""
-  /// The variables that went into the current text, and have not been found in it yet.
-  private var sources: [TracedText.Source] = []
-  /// The parts of the current text that come from secret variables. Each has a provisional mark, since it may turn out
-  /// to be only a part of a longer secret.
-  private var parts: [(name: String, text: String)] = []
-  /// The variables that are secret by their use, whatever their names.
-  private var declared: Set<TracedText.Source> = []
-  /// The values that are looked for in every text, the longest first.
-  private var known: [(name: String, value: String)] = []
+  /// Whether a variable with a value is a password, as far as that has been asked or declared.
+  private var verdicts: [Source: Bool] = [:]
+  private var passwords: [Source] = []
   /// A password such as `postgres` is also the name of other things, which must not change with it.
   var ordinaryWords: Set<String> = ["password", "secret", "postgres", "example"]
-  private static let firstMark: UInt32 = 0x10_0000, firstProvisionalMark: UInt32 = 0xF_0000
-  /// A value of this length is no part of another word by chance.
-  private static let unmistakableLength = 12
-  /// How many characters before a value can announce it.
-  private static let leadMax = 200
+  private let key: (_ name: String, _ value: String) -> String
+  private lazy var search: PasswordSearch = {
+    var search = PasswordSearch()
+    for known in passwords { search.add(known.value, named: known.name, isDistinctive: isDistinctive(known.value)) }
+    return search
+  }()
 
-  /// Remembers the secrets in a variable, to recognise them wherever else they stand.
-  mutating func learn(_ name: String, _ value: String) {
-    if SecretNames.isSecret(name, value) {
-      known.append((name, value))
+  init(key: @escaping (String, String) -> String) { self.key = key }
+
+  // MARK: Which variables are passwords
+
+  /// Remembers a password, to recognise it wherever else it stands.
+  func learn(_ name: String, _ value: String) {
+    let source = Source(name: name, value: value)
+    guard verdicts[source] == nil else { return }
+    if isPassword(source) {
+      passwords.append(source)
     } else if SecretNames.isIdentity(name) {
       ordinaryWords.insert(value)
     }
-    known.sort { $0.value.count > $1.value.count }
   }
 
-  /// Makes a variable a secret, whatever its name.
-  mutating func declare(_ source: TracedText.Source) {
-    declared.insert(source)
-    known.append((source.name, source.value))
-    known.sort { $0.value.count > $1.value.count }
+  /// Makes a variable a password, whatever its name.
+  func declare(_ source: Source) {
+    verdicts[source] = true
+    passwords.append(source)
   }
 
-  /// Makes a variable that serves as a password a secret, unless its value is also the name of something.
-  mutating func suspect(_ source: TracedText.Source) {
-    if isDistinctive(source.value) { declared.insert(source) }
+  /// Makes the variables that serve as passwords in a text passwords, unless their values also name something.
+  func suspect(_ spans: [Span]) {
+    for span in spans where span.isPassword {
+      guard let source = span.source, isDistinctive(source.value) else { continue }
+      verdicts[Source(name: source.name, value: source.value)] = true
+    }
   }
 
-  func isSecret(_ source: TracedText.Source) -> Bool {
-    declared.contains(source) || SecretNames.isSecret(source.name, source.value)
+  func isPassword(_ given: Source) -> Bool {
+    let source = Source(name: given.name, value: given.value)
+    if let verdict = verdicts[source] { return verdict }
+    let verdict = SecretNames.isSecret(source.name, source.value)
+    verdicts[source] = verdict
+    return verdict
   }
+
+  private func isDistinctive(_ value: String) -> Bool {
+    value.utf8.count >= PasswordSearch.shortestBytes && !ordinaryWords.contains(value)
+  }
+
+  // MARK: What to hide
+
+  /// The whole value if its name says that it is a password, and otherwise the secrets in it.
+  func spans(ofVariable name: String, _ value: TracedText, isFromEnvFile: Bool = false) -> [Span] {
+    let own = Source(name: name, value: value.text)
+    guard isPassword(own) else { return spans(in: value.runs, owner: name, within: isFromEnvFile ? own : nil) }
+    return [whole(value, named: name)]
+  }
+
+  /// For each word of a command. A password that comes from no variable is named after `owner`.
+  func spans(ofWords words: [TracedText], owner: String) -> [[Span]] {
+    zip([""] + words.map(\.text), words).map { before, word in
+      guard search.isPassword(word.text, afterOption: before) else { return spans(in: word.runs, owner: owner) }
+      return [whole(word, named: owner + "_PASSWORD")]
+    }
+  }
+
+  /// A file is searched for further passwords only if it has a secret, since few of its words announce one rightly.
+  func spans(ofFile runs: [Run], named name: String) -> [Span] {
+    var (all, text) = spansByOrigin(in: runs, within: nil)
+    for (range, known) in search.knownValues(in: text, wholeWords: false) {
+      all.append(Span(range: range, name: known, isPassword: true))
+    }
+    guard !all.isEmpty else { return [] }
+    all += search.announcedValues(in: text, isFile: true).map {
+      Span(range: $0, name: name + "_PASSWORD", isPassword: true)
+    }
+    return Self.merged(all, named: name + "_PASSWORD")
+  }
+
+  private func whole(_ value: TracedText, named name: String) -> Span {
+    let (text, runs) = (value.text, value.runs)
+    let source = runs.lazy.flatMap(\.sources).first { $0.value == text }
+    let partly = runs.count == 1 ? runs[0].sources.first(where: isPassword) : nil
+    return Span(range: 0..<text.utf8.count, name: (source ?? partly)?.name ?? name, isPassword: true, source: source)
+  }
+
+  /// `line` is the line of an `env_file` that the runs are the value of.
+  private func spans(in runs: [Run], owner: String, within line: Source? = nil) -> [Span] {
+    var (all, text) = spansByOrigin(in: runs, within: line)
+    if all.count == 1, all[0].range.count == text.count { return all }
+    let found = search.knownValues(in: text, wholeWords: true).map(\.range) + search.announcedValues(in: text)
+    all += found.map { Span(range: $0, name: owner + "_PASSWORD", isPassword: true) }
+    all = Self.merged(all, named: owner + "_PASSWORD")
+    // After `$` or an open `${`, the client would not see a reference. So these become a part of the secret.
+    for index in all.indices {
+      let before = text[(index == 0 ? 0 : all[index - 1].range.upperBound)..<all[index].range.lowerBound]
+      let open = before[(before.lastIndex(of: .ascii("}")) ?? before.startIndex)...]
+      var start = open.indices.first { open[$0...].starts(with: "${".utf8) } ?? before.endIndex
+      while start > before.startIndex, text[start - 1] == .ascii("$") { start -= 1 }
+      guard start < before.endIndex else { continue }
+      all[index].range = start..<all[index].range.upperBound
+      all[index].name += "_PART"
+    }
+    return all
+  }
+
+  /// Also returns the text, with a byte that UTF-8 lacks in the place of these spans, so that no search looks inside.
+  private func spansByOrigin(in runs: [Run], within line: Source?) -> (spans: [Span], text: [UInt8]) {
+    var found: [(source: Source, range: Range<Int>)] = []
+    var text: [UInt8] = []
+    for run in runs where !run.text.isEmpty {
+      let start = text.count
+      text += run.text.utf8
+      let given = run.sources.first { !$0.isDefault && $0.name != "COMPOSE_PROJECT_NAME" }
+      guard let source = run.sources.first(where: isPassword) ?? line ?? given else { continue }
+      if let last = found.last, last.source == source, last.range.upperBound == start {
+        found[found.count - 1].range = last.range.lowerBound..<text.count
+      } else {
+        found.append((source, start..<text.count))
+      }
+    }
+    let spans = found.map { source, range -> Span in
+      let (isWhole, isNamed) = (range.count == source.value.utf8.count, isPassword(source))
+      return Span(
+        range: range, name: source.name + (isWhole || isNamed ? "" : "_PART"),
+        isPassword: isNamed || !search.announcedValues(in: Array(text[range])).isEmpty, source: isWhole ? source : nil)
+    }
+    for span in spans { text.replaceSubrange(span.range, with: repeatElement(0xFF, count: span.range.count)) }
+    return (spans, text)
+  }
+
+  /// Joins those that overlap. Of equal ones, the earlier in `all` gives the name.
+  private static func merged(_ all: [Span], named name: String) -> [Span] {
+    var result: [Span] = []
+    for span in all.sorted(by: { $0.range.lowerBound < $1.range.lowerBound }) {
+      guard let last = result.last, span.range.lowerBound < last.range.upperBound else {
+        result.append(span)
+        continue
+      }
+      if span.range.upperBound > last.range.upperBound {
+        result[result.count - 1] = Span(
+          range: last.range.lowerBound..<span.range.upperBound, name: name, isPassword: true)
+      }
+      if span.isPassword { result[result.count - 1].isPassword = true }
+    }
+    return result
+  }
+
+  /// Whether a password that was learnt stands in a text.
+  func hasKnownPassword(in text: String) -> Bool {
+    !search.knownValues(in: Array(text.utf8), wholeWords: true).isEmpty
+  }
+
+  // MARK: Hiding
 
   /// Names the service that reads what is stored from now on.
-  mutating func begin(_ service: String) { self.service = service }
+  func begin(_ service: String) { self.service = service }
+
+  func hiding(_ spans: [Span], in text: String) -> HiddenText {
+    guard !spans.isEmpty else { return HiddenText(pieces: [.literal(text)]) }
+    let bytes = Array(text.utf8)
+    var pieces: [HiddenText.Piece] = []
+    var end = 0
+    for span in spans {
+      if end < span.range.lowerBound { pieces.append(.literal(bytes[end..<span.range.lowerBound].text)) }
+      pieces.append(.secret(store(bytes[span.range].text, as: span.name, isPassword: span.isPassword)))
+      end = span.range.upperBound
+    }
+    return HiddenText(pieces: pieces + (end < bytes.count ? [.literal(bytes[end...].text)] : []))
+  }
+
+  func hiding(variable name: String, _ value: ComposeValue) -> HiddenText {
+    hiding(spans(ofVariable: name, value.traced, isFromEnvFile: value.isFromEnvFile), in: value.text ?? "")
+  }
+
+  func hiding(words: [TracedText], owner: String) -> [HiddenText] {
+    zip(spans(ofWords: words, owner: owner), words).map { hiding($0, in: $1.text) }
+  }
 
   /// Stores a value under the name of its source, and returns its position in `items`. Equal values from different
   /// sources stay apart, so that each can change alone.
-  mutating func store(_ value: String, as source: String) -> Int {
-    if let index = items.firstIndex(where: { $0.source == source && $0.value == value }) {
+  func store(_ value: String, as source: String, isPassword: Bool) -> Int {
+    let identity = Array(source.utf8) + [0] + value.utf8
+    if let index = positions[identity] {
       items[index].readers.insert(service)
+      if isPassword { items[index].isPassword = true }
       return index
     }
-    let taken = items.map(\.name)
-    let names = [source, service + "_" + source].map { $0.nameParts.joined(separator: "_").uppercased() }
-      .map { JobText.isIdentifier($0) ? $0 : "SECRET_" + $0 }
-    let name = taken.contains(names[0]) ? names[1].unlike(taken, separator: "_") : names[0]
-    items.append((name, value, source, [service]))
+    func spelled(_ text: String) -> String {
+      let name = text.nameParts.joined(separator: "_").uppercased()
+      return JobText.isIdentifier(name) ? name : "SECRET_" + name
+    }
+    var name = spelled(source)
+    if takenNames.contains(name) { name = spelled(service + "_" + source).unlike(takenNames, separator: "_") }
+    takenNames.insert(name)
+    positions[identity] = items.count
+    items.append(Item(name: name, value: value, key: key(name, value), isPassword: isPassword, readers: [service]))
     return items.count - 1
-  }
-
-  /// Replaces each mark by what `reference` makes of the item's name and the mark.
-  func resolving(_ text: String, _ reference: (String, String) -> String) -> String {
-    var result = ""
-    for scalar in text.unicodeScalars {
-      let index = Int(scalar.value) - Int(Self.firstMark)
-      result += items.indices.contains(index) ? reference(items[index].name, String(scalar)) : String(scalar)
-    }
-    return result
-  }
-
-  /// Whether a file should be stored as a secret.
-  func occurs(in file: String) -> Bool {
-    file.contains("PRIVATE KEY-----") || known.contains { isDistinctive($0.value) && file.contains($0.value) }
-  }
-
-  /// Hides the whole value if the name says that it is secret, and otherwise the secrets in it.
-  mutating func hiding(variable name: String, _ value: TracedText) -> String {
-    (sources, parts) = (value.sources, [])
-    return SecretNames.isSecret(name, value.text) ? hide(value.text, as: name) : hiding(marking(value), owner: name)
-  }
-
-  /// Hides the secrets in the words of a command. One that comes from no variable is named after `owner`.
-  mutating func hiding(words: [TracedText], owner: String) -> [String] {
-    (sources, parts) = (words.flatMap(\.sources), [])
-    return zip([""] + words.map(\.text), words).map { before, word in
-      let marked = marking(word)
-      guard isSecret(word.text, afterOption: before) else { return hiding(marked, owner: owner) }
-      return hide(marked, as: owner + "_PASSWORD")
-    }
-  }
-
-  /// Puts a provisional mark in the place of all that comes from a secret variable.
-  private mutating func marking(_ value: TracedText) -> String {
-    var result = ""
-    var former: TracedText.Source?
-    for run in value.runs {
-      let source = run.sources.first(where: isSecret)
-      defer { former = source }
-      guard let source else {
-        result += run.text
-        continue
-      }
-      if source != former {
-        result += Unicode.Scalar(Self.firstProvisionalMark + UInt32(parts.count)).map(String.init) ?? ""
-        parts.append((source.name, ""))
-      }
-      parts[parts.count - 1].text += run.text
-    }
-    return result
-  }
-
-  private func part(_ mark: Unicode.Scalar) -> (name: String, text: String)? {
-    let index = Int(mark.value) - Int(Self.firstProvisionalMark)
-    return parts.indices.contains(index) ? parts[index] : nil
-  }
-
-  /// Hides the marked parts, known values, and those in `//user:VALUE@`, `password=VALUE` and `--password VALUE`.
-  private mutating func hiding(_ text: String, owner: String) -> String {
-    var result = ""
-    var rest = text[...]
-    while !rest.isEmpty {
-      let mayBeginValue = result.last?.isAlphanumeric != true || result.hasSuffix("-p")
-      let marked = rest.prefix(1).unicodeScalars.contains { part($0) != nil } ? String(rest.prefix(1)) : nil
-      let announced = mayBeginValue ? announcedSecret(at: rest, after: result) : nil
-      if let value = knownSecret(at: rest, beginsWord: mayBeginValue) ?? announced ?? marked {
-        result += hide(value, as: owner + "_PASSWORD")
-        rest = rest.dropFirst(value.count)
-      } else {
-        result.append(rest.removeFirst())
-      }
-    }
-    return result
-  }
-
-  /// Stores a value, and returns its mark.
-  private mutating func hide(_ marked: String, as name: String) -> String {
-    let scalars = marked.unicodeScalars
-    let value = scalars.map { part($0)?.text ?? String($0) }.joined()
-    let own = scalars.count == 1 ? scalars.first.flatMap(part)?.name : nil
-    let source = own ?? sources.firstIndex { $0.value == value }.map { sources.remove(at: $0).name }
-    return Unicode.Scalar(Self.firstMark + UInt32(store(value, as: source ?? name))).map(String.init) ?? ""
-  }
-
-  // MARK: Recognising a secret at the beginning of a text
-
-  private func isDistinctive(_ value: String) -> Bool { value.count >= 6 && !ordinaryWords.contains(value) }
-
-  /// A value that was learnt: a short one only as a whole word.
-  private func knownSecret(at rest: Substring, beginsWord: Bool) -> String? {
-    known.first { _, value in
-      guard rest.hasPrefix(value), isDistinctive(value) else { return false }
-      return value.count >= Self.unmistakableLength
-        || beginsWord && rest.dropFirst(value.count).first?.isAlphanumeric != true
-    }?.value
-  }
-
-  /// A value that is secret because of the text before it.
-  private func announcedSecret(at rest: Substring, after before: String) -> String? {
-    // A reference to a variable or a command is for the container's shell.
-    guard let first = rest.first, !"$`{\"' ".contains(first) else { return nil }
-    let lead = before.suffix(Self.leadMax)
-    return Self.passwordInURL(at: rest, after: lead) ?? secretArgument(at: rest, after: lead)
-  }
-
-  static func hasPasswordInURL(_ text: String) -> Bool {
-    text.indices.contains { passwordInURL(at: text[$0...], after: text[..<$0]) != nil }
-  }
-
-  /// The value in `scheme://user:VALUE@host`.
-  private static func passwordInURL(at rest: Substring, after lead: Substring) -> String? {
-    guard lead.last == ":", let scheme = lead.ranges(of: "://").last else { return nil }
-    let user = lead[scheme.upperBound...].dropLast()
-    guard !user.contains(where: ":/ ".contains) else { return nil }
-    let passwordAndHost = rest.prefix { !$0.isWhitespace && !"/,".contains($0) }
-    guard let end = passwordAndHost.lastIndex(of: "@"), end > rest.startIndex else { return nil }
-    return String(rest[..<end])
-  }
-
-  /// The value in `password=VALUE`, `--password VALUE` or `-pVALUE`, with or without quotes.
-  private func secretArgument(at rest: Substring, after lead: Substring) -> String? {
-    var lead = lead
-    let quote = lead.last == "\"" || lead.last == "'" ? lead.popLast() : nil
-    let separator = lead.last == "=" || lead.last == " " ? lead.popLast() : nil
-    let name = String(lead.reversed().prefix { $0.isOfName || $0 == "-" }.reversed())
-    let value = String(rest.prefix { quote == nil ? !$0.isWhitespace && !";&|,\"'".contains($0) : $0 != quote })
-    let isAnnounced =
-      switch separator {
-      case "=": !value.hasPrefix("/") && SecretNames.isSecret(name, value)
-      case " ": isSecret(value, afterOption: name)
-      default: name == "-p" && isSecret(value, afterOption: name)
-      }
-    return isAnnounced ? value : nil
-  }
-
-  private func isSecret(_ value: String, afterOption option: String) -> Bool {
-    // These take a password in the clients of databases, but a port or an address elsewhere.
-    if option.isOne(of: "-p -P -a") { return known.contains { $0.value == value } }
-    let takesValue = option.hasPrefix("--") && !option.hasPrefix("--no-") && !option.contains(where: "= ".contains)
-    let isOptionOrPath = value.hasPrefix("-") || value.hasPrefix("/")
-    return takesValue && !isOptionOrPath && SecretNames.isSecret(option, value)
   }
 }

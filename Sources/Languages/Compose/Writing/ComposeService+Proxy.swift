@@ -25,7 +25,8 @@ extension ComposeService {
   /// The lines of its command and its mounted files, without comments.
   private var configuration: [Substring] {
     ([(value["command"]?.texts ?? []).joined(separator: " ")] + mountedTexts)
-      .flatMap { $0.split(whereSeparator: \.isNewline) }.map { $0.prefix { $0 != "#" } }
+      .flatMap { $0.utf8.split { $0 == .ascii("\n") || $0 == .ascii("\r") } }
+      .map { Substring($0.prefix { $0 != .ascii("#") }) }
   }
 
   private static func words(of line: Substring) -> [String] {
@@ -49,11 +50,13 @@ extension ComposeService {
   }
 
   /// The port to which it passes requests, as in `fastcgi_pass php:9000;`.
-  func forwardedPort(to backend: ComposeService) -> Int? {
+  func forwardedPort(to backend: ComposeService) -> Int? { forwardedPorts[backend.name] }
+
+  func findForwardedPorts() -> [String: Int] {
     let directives = "proxy_pass fastcgi_pass uwsgi_pass grpc_pass server reverse_proxy reverse-proxy php_fastcgi"
-    let lines = configuration.filter { $0.contains(backend.name + ":") }
+    let lines = configuration.filter { $0.utf8.contains(.ascii(":")) }
     let addresses = lines.flatMap { Self.words(of: $0).drop { !$0.isOne(of: directives) } }.map { $0.cut(at: ":") }
-    let ports = addresses.filter { $0.head == backend.name }.compactMap { UInt16($0.tail ?? "") }
-    return ports.first { $0 > 0 }.map { Int($0) }
+    let ports = addresses.compactMap { host, port in UInt16(port ?? "").map { (host, Int($0)) } }
+    return Dictionary(ports.filter { $0.1 > 0 }) { first, _ in first }
   }
 }

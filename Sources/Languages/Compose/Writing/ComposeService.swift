@@ -17,6 +17,10 @@ final class ComposeService {
   let bindings: [ComposeBinding]
   /// Whether another service waits for its successful end, as for a migration.
   var isStep = false
+  /// Whether it is a step that none of those who wait for it requires.
+  var mayFail = false
+  /// Whether its `env` or `config` reads the job's variable.
+  var refersToSecrets = false
   /// By name, the services that it waits for.
   var awaited: [String: Condition] = [:]
   /// The names from `-host` or `x-host`, with the container's ports.
@@ -31,6 +35,12 @@ final class ComposeService {
   /// Whether it answers visitors, and lacks a canary only because nobody has said that it can share its volume.
   var pausesForVolume = false
   var mountedTexts: [String] = []
+  /// By service, the port to which it passes requests. Ask only once its mounts have been read.
+  private(set) lazy var forwardedPorts: [String: Int] = findForwardedPorts()
+  /// The first `Host(…)` in its rules, as it is written.
+  private(set) lazy var labelledHost: String? = findLabelledHost()
+  /// The image without its tag, and without the name of Docker's registry.
+  let repository: String
   var mounts: [(volume: ComposeVolume, target: String, isReadOnly: Bool)] = []
   /// The volumes that get their first content from its image.
   var seeds: [(volume: ComposeVolume, path: String)] = []
@@ -47,6 +57,7 @@ final class ComposeService {
     self.name = name
     self.value = value
     image = try value["image"]?.string() ?? "\(project.slug)-\(name.slug):1"
+    repository = String(image.trimmingPrefix("docker.io/").trimmingPrefix("library/").prefix { $0 != ":" && $0 != "@" })
     count = try (value["deploy"]?["replicas"] ?? value["scale"])?.integer() ?? 1
     bindings = try ["ports", "expose"].flatMap { key in
       try (value[key]?.elements ?? []).map { try ComposeBinding($0, isPublished: key == "ports") }
@@ -81,11 +92,6 @@ final class ComposeService {
     return jobs.map { $0.trimmed() }.filter { !$0.isEmpty }.distinct.map { "\(Self.accessLabel)=\($0)" }
   }
 
-  /// The image without its tag, and without the name of Docker's registry.
-  var repository: String {
-    String(image.trimmingPrefix("docker.io/").trimmingPrefix("library/").prefix { $0 != ":" && $0 != "@" })
-  }
-
   var isPostgres: Bool { repository.isOne(of: "postgres postgis/postgis pgvector/pgvector timescale/timescaledb") }
   var isDatabase: Bool { isPostgres || repository.isOne(of: "mysql mariadb mongo redis valkey/valkey") }
 
@@ -104,14 +110,30 @@ final class ComposeService {
     return "\"\(name.slug.prefix(56))\(count > 1 ? "-${NOMAD_ALLOC_INDEX}" : "")\""
   }
 
-  /// Says that its name does not list its replicas as in Docker, if the settings or files of a service mention it.
-  func replicaNote(names: [String], among services: [ComposeService]) -> String? {
-    guard count > 1 else { return nil }
-    let texts = services.flatMap { $0.map("environment").map(\.text) + ($0["command"]?.texts ?? []) + $0.mountedTexts }
-    let words = texts.lazy.flatMap { $0.split { !$0.isOfName && $0 != "-" } }
-    guard words.contains(where: { names.contains(String($0)) }) else { return nil }
-    return "\(names[0]) is one address, which spreads connections over the \(count) replicas. A program that needs the "
-      + "address of each, as for metrics or a cluster's members, looks up \(names[0]).service.NAMESPACE.nomad."
+  /// Whether a host name is a word of its settings.
+  func mentions(_ name: String, inFiles: Bool) -> Bool {
+    let texts = map("environment").map(\.text) + (value["command"]?.texts ?? []) + (inFiles ? mountedTexts : check)
+    return texts.contains { text in
+      text.includes(name) && text.split { !$0.isOfName && $0 != "-" }.contains(name[...])
+    }
+  }
+
+  /// Says that its name does not lead to the addresses of its instances as in Docker, if a service may rely on that.
+  func addressNote(names: [String], among services: [ComposeService]) -> String? {
+    // Stores that name each other form a cluster, or watch each other as Redis Sentinel does.
+    guard count > 1 || StoreNames.isStore(image: image) else { return nil }
+    let isMentioned = services.contains { other in
+      guard count > 1 || (other !== self && other.repository.hasPrefix(repository)) else { return false }
+      return names.contains { other.mentions($0, inFiles: true) }
+    }
+    guard isMentioned else { return nil }
+    let fact =
+      count > 1
+      ? "is one address, which spreads connections over the \(count) replicas"
+      : "is a lasting address, and not that of the instance itself"
+    return
+      "\(names[0]) \(fact). A program that needs the address of each, as for metrics or a cluster's members, looks "
+      + "up \(names[0]).service.NAMESPACE.nomad."
   }
 
   /// `restart`, or its counterpart under `deploy`; nil if the file has neither.
@@ -136,8 +158,7 @@ final class ComposeService {
     return label.flatMap { Int($0.value.text ?? "") } ?? bindings.map { $0.targets[0] }.min()
   }
 
-  /// The first `Host(…)` in its rules, as it is written.
-  var labelledHost: String? {
+  private func findLabelledHost() -> String? {
     for rule in traefikLabels.filter({ $0.name.hasSuffix(".rule") }).compactMap(\.value.text) {
       if let start = rule.firstRange(of: "Host(") { return rule[start.lowerBound...].prefix { $0 != ")" } + ")" }
     }

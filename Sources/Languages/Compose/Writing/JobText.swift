@@ -6,30 +6,33 @@ struct JobText {
   private static let listColumnsMax = 80
 
   /// A quoted string in which HCL evaluates nothing.
-  static func quote(_ text: String) -> String {
-    var result = "\""
-    for scalar in escapingTemplates(text).unicodeScalars {
-      switch scalar {
-      case "\"", "\\": result += "\\" + String(scalar)
-      case "\n": result += "\\n"
-      case "\0"..<" ": result += "\\u" + scalar.value.digits(4, radix: 16)
-      default: result.unicodeScalars.append(scalar)
+  static func quote(_ text: String) -> String { "\"" + escaped(text) + "\"" }
+
+  /// What `quote` puts between the quotation marks.
+  static func escaped(_ text: String) -> String {
+    var bytes: [UInt8] = []
+    for byte in escapingTemplates(text).utf8 {
+      switch byte {
+      case .ascii("\""), .ascii("\\"): bytes += [.ascii("\\"), byte]
+      case .ascii("\n"): bytes += "\\n".utf8
+      case ..<0x20: bytes += ("\\u" + byte.digits(4, radix: 16)).utf8
+      default: bytes.append(byte)
       }
     }
-    return result + "\""
+    return bytes[...].text
   }
 
-  /// It compares bytes as HCL does, because `$` or `{` may form one `Character` with its neighbour.
   static func escapingTemplates(_ text: String) -> String {
-    let bytes = Array(text.utf8).replacing("${".utf8, with: "$${".utf8).replacing("%{".utf8, with: "%%{".utf8)
-    return String(decoding: bytes, as: UTF8.self)
+    guard text.utf8.contains(.ascii("{")) else { return text }
+    return text.parts(separatedBy: "${").joined(separator: "$${").parts(separatedBy: "%{").joined(separator: "%%{")
   }
 
   /// Like `quote`, for a driver's `config`, which the client evaluates a second time.
   static func quoteForDriver(_ text: String) -> String { quote(escapingTemplates(text)) }
 
   static func isIdentifier(_ name: String) -> Bool {
-    name.first?.isLetter == true && name.allSatisfy(\.isOfName) && name != "for"
+    guard let first = name.utf8.first, first.isAlphanumeric, first > .ascii("9") else { return false }
+    return name.utf8.allSatisfy { $0.isAlphanumeric || $0 == .ascii("_") } && name != "for"
   }
 
   var text: String { lines.joined(separator: "\n") + "\n" }
@@ -49,7 +52,9 @@ struct JobText {
   mutating func set(_ name: String, if isOn: Bool?) { if isOn == true { set(name, expression: "true") } }
 
   /// An empty list is left out.
-  mutating func set(_ name: String, list: [String], quote: (String) -> String = Self.quote) {
+  mutating func set(_ name: String, list: [String]) { set(name, list: list, quote: Self.quote) }
+
+  mutating func set<Text>(_ name: String, list: [Text], quote: (Text) -> String) {
     guard !list.isEmpty else { return }
     let line = list.map(quote).joined(separator: ", ")
     let inside = line.count <= Self.listColumnsMax ? line : "\n" + list.map { quote($0) + ",\n" }.joined()
@@ -57,7 +62,9 @@ struct JobText {
   }
 
   /// A block if all names allow it, and otherwise an object. An empty map is left out.
-  mutating func set(_ name: String, map: [(name: String, text: String)], quote: (String) -> String = Self.quote) {
+  mutating func set(_ name: String, map: [(name: String, text: String)]) { set(name, map: map, quote: Self.quote) }
+
+  mutating func set<Text>(_ name: String, map: [(name: String, text: Text)], quote: (Text) -> String) {
     block(map.allSatisfy { Self.isIdentifier($0.name) } ? name : name + " =") { body in
       for (key, text) in map { body.set(Self.isIdentifier(key) ? key : Self.quote(key), expression: quote(text)) }
     }

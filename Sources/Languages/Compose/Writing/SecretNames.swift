@@ -1,31 +1,33 @@
 /// Whether a variable, an option or a parameter holds a secret, which mostly its name tells.
 enum SecretNames {
   /// Words that name a secret only when they stand alone, as in `DB_PW`.
-  private static let words = "pw pwd keys salt credentials masterauth"
+  private static let words = Set("pw pwd keys salt credentials masterauth".nameParts)
   /// Words that also do so at the end of a longer one, as in `PGPASSWORD`.
   private static let endings = ["password", "passwd", "pass", "passphrase", "secret", "token", "key"]
   /// Words that only happen to end like one of those.
-  private static let lookalikes = "valkey monkey donkey turkey hockey compass bypass"
+  private static let lookalikes = Set("valkey monkey donkey turkey hockey compass bypass".nameParts)
   /// Last words that name something about a secret, and not the secret, as in `PASSWORD_FILE`.
-  private static let properties = """
+  private static let properties = Set(
+    """
     file path dir url uri endpoint id name user username host port length size type method mode plugin algorithm
     encryption prefix header enabled required ttl timeout lifetime expiry expiration minutes seconds days stdin
     version tag image domain hostname folder directory volume memory cpus replicas
-    """
+    """.nameParts)
 
   static func isSecret(_ name: String, _ value: String) -> Bool {
-    let isSwitch = value.lowercased().isOne(of: "true false yes no on off none 0 1")
+    let isSwitch = value.utf8.count <= 5 && value.lowercased().isOne(of: "true false yes no on off none 0 1")
     return !value.isEmpty && !isSwitch && !value.hasPrefix("/run/secrets/")
-      && (isSecret(name) || looksGenerated(value) && name.nameParts.last?.isOne(of: properties) != true)
+      && (isSecret(name) || looksGenerated(value) && !properties.contains(name.nameParts.last ?? ""))
   }
 
   /// Whether the value has the form of a provider's API key: one word, with 20 letters and digits in a row, among them
   /// both cases and a digit. A commit's hash has only one case.
   private static func looksGenerated(_ value: String) -> Bool {
-    guard value.allSatisfy({ $0.isAlphanumeric || "_-.+=".contains($0) }) else { return false }
-    return value.split { !$0.isAlphanumeric }.contains { run in
-      run.count >= 20 && run.contains(where: \.isUppercase) && run.contains(where: \.isLowercase)
-        && run.contains(where: \.isNumber)
+    let bytes = value.utf8
+    guard bytes.count >= 20, bytes.allSatisfy({ $0.isAlphanumeric || "_-.+=".utf8.contains($0) }) else { return false }
+    let kinds: [ClosedRange<UInt8>] = [0x30...0x39, 0x41...0x5A, 0x61...0x7A]
+    return Array(bytes).split { !$0.isAlphanumeric }.contains { run in
+      run.count >= 20 && kinds.allSatisfy { kind in run.contains { kind.contains($0) } }
     }
   }
 
@@ -55,8 +57,12 @@ enum SecretNames {
     // Whoever knows the address of a webhook may use it.
     let isWebhook = parts.contains("webhook") && last.isOne(of: "webhook url")
     if isWebhook || last.isOne(of: "auth dsn") { return true }
-    if last.isOne(of: properties) { return false }
-    return parts.filter { !$0.isOne(of: lookalikes) }
-      .contains { $0.isOne(of: words) || endings.contains(where: $0.hasSuffix) }
+    if properties.contains(last) { return false }
+    return parts.contains { !lookalikes.contains($0) && (words.contains($0) || endings.contains(where: $0.hasSuffix)) }
+  }
+
+  /// Whether the name leaves no doubt, as one in a file of any kind has to.
+  static func isPlainlyPassword(_ name: String) -> Bool {
+    ["password", "passwd", "secret", "token"].contains(where: name.lowercased().hasSuffix)
   }
 }

@@ -82,7 +82,7 @@ extension Evaluator {
   mutating func template(_ parts: [TemplatePart], in scope: Scope) -> Value {
     var text = ""
     let isKnown = append(parts, in: scope, to: &text)
-    return isKnown ? .string(text.normalized) : .unknown
+    return isKnown ? .string(text.normalized(unless: source.keepsBytes)) : .unknown
   }
 
   /// False when the value of a part is unknown. A part that is not a string is reported and omitted.

@@ -3,11 +3,12 @@ import JSON
 
 extension Function {
   static let files: [String: Function] = [
-    "file": pathFunction("path") { path, files throws(FunctionError) in
-      guard let text = String(validating: try read(path, files), as: UTF8.self) else {
+    "file": Function([.init("path", .string)]) { environment, values throws(FunctionError) in
+      let path = values[0].text
+      guard let text = String(validating: try read(path, files(environment)), as: UTF8.self) else {
         throw .call("\(path) is not UTF-8 text; read it with filebase64()")
       }
-      return .string(text.normalized)
+      return .string(text.normalized(unless: environment.keepsBytes))
     },
     "filebase64": pathFunction("path") { path, files throws(FunctionError) in
       let bytes = try read(path, files)
@@ -25,7 +26,8 @@ extension Function {
       let files = try files(environment)
       let pattern = values[1].text
       let found = files.list(expanded(values[0].text, files)).filter { PathText.matches($0, pattern) }
-      return .set(of: found.map { .string($0.normalized) }, type: .string)
+      let keepsBytes = environment.keepsBytes
+      return .set(of: found.map { .string($0.normalized(unless: keepsBytes)) }, type: .string)
     },
     "basename": pathFunction("path") { path, _ in .string(PathText.base(path)) },
     "dirname": pathFunction("path") { path, _ in .string(PathText.directory(path)) },

@@ -19,7 +19,9 @@ public enum DriverText {
   public static func evaluate(
     _ text: String, steps: inout Int, variable: @escaping (String) -> String?
   ) -> Result<String, JobFileError> {
-    let source = SourceText(name: "config", bytes: Array(text.utf8))
+    var source = SourceText(name: "config", bytes: Array(text.utf8))
+    // A job file has composed its strings already, and a password or a file's name must reach the program as it is.
+    source.keepsBytes = true
     let (expression, errors) = Parser.template(of: source)
     guard let expression, errors.isEmpty else { return .failure(JobFileError(errors)) }
     var evaluator = Evaluator(source: source, environment: FunctionEnvironment(random: RandomSource(seed: 0)))

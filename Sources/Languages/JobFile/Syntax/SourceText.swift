@@ -7,6 +7,8 @@ struct SourceText: Sendable {
 
   let name: String
   let bytes: [UInt8]
+  /// See `JobFileRequest.keepsBytes`.
+  var keepsBytes = false
   /// The position of the first byte, for a string that is part of a larger document.
   private let firstLine: Int
   private let firstColumn: Int

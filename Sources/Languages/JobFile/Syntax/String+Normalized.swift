@@ -10,4 +10,6 @@ extension String {
     result.append(contentsOf: streamSafe._nfc)
     return String(result)
   }
+
+  func normalized(unless keepsBytes: Bool) -> String { keepsBytes ? self : normalized }
 }

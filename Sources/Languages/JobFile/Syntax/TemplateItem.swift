@@ -80,7 +80,7 @@ struct TemplateReader {
     while let item = items.first {
       switch item.kind {
       case .text:
-        parts.append(takeText(from: item.range))
+        parts.append(takeText(from: item.range, keepsBytes: parser.source.keepsBytes))
         continue
       case .value(let value): parts.append(.value(value))
       case .open(let opening):
@@ -107,7 +107,7 @@ struct TemplateReader {
   }
 
   /// Joins the lines of a heredoc back into one string.
-  private mutating func takeText(from range: Range<Int>) -> TemplatePart {
+  private mutating func takeText(from range: Range<Int>, keepsBytes: Bool) -> TemplatePart {
     var whole = ""
     var end = range.upperBound
     while let item = items.first, case .text(let text) = item.kind {
@@ -115,7 +115,7 @@ struct TemplateReader {
       end = item.range.upperBound
       items.removeFirst()
     }
-    return .text(whole.normalized, range.lowerBound..<end)
+    return .text(whole.normalized(unless: keepsBytes), range.lowerBound..<end)
   }
 
   private func unexpected(_ word: String, _ item: TemplateItem, _ parser: inout Parser) -> Parser.Failure {

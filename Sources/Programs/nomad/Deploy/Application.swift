@@ -24,7 +24,7 @@ extension JobFileSystem {
   /// See `Workplace.parse`.
   func parse(converted text: String) throws -> JSONObject {
     var request = JobFileRequest(name: "job", bytes: Array(text.utf8), random: RandomSource(seed: 0))
-    request.files = self
+    (request.files, request.keepsBytes) = (self, true)
     switch request.parse() {
     case .failure(let error): throw ClientError(text: error.commandText(file: "the converted job"))
     case .success(let job): return job
@@ -43,6 +43,10 @@ struct Application {
   private(set) var foreignSecrets: [String] = []
   /// The secret variables that had a value, and are empty here.
   private(set) var blankedSecrets: [String] = []
+  /// The variables that the last release had, and that now fall to another value.
+  private(set) var lostVariables: [String] = []
+  /// See `ComposeConversion` for these three.
+  private(set) var inactiveServices: [String] = [], secretFiles: [String] = [], localImages: [String] = []
   /// See `FileClaims`.
   private(set) var lostFiles: [DeployLoss] = []
   /// The mounts of a Compose file.
@@ -120,7 +124,7 @@ struct Application {
       return remembered[key(path)]
     }
     let given = paths.isEmpty ? ["."] : paths
-    try requireVariables(ComposeOutline.variables(given, name: running.name, on: host), running)
+    try requireVariables(ComposeOutline.variables(given, name: running.name, on: host), disk.environment, running)
     // So far, only Compose files and files of variables have been read.
     let variableFiles = Set(local.keys).union(recalled.keys).filter { !$0.isYAML }
 
@@ -130,10 +134,15 @@ struct Application {
     let absent = remembered.filter {
       disk.entry($0.key.hasPrefix("/") ? $0.key : disk.directory + "/" + $0.key) == .missing
     }
-    func isRemembered(_ value: String) -> Bool { absent.values.contains { $0.contains(value) } }
+    // A short setting is found in many files, so one that this machine has somewhere counts as its own.
+    let ownTexts = Array(local.values)
+    func isRemembered(_ value: String) -> Bool {
+      absent.values.contains { $0.includes(value) } && !disk.environment.values.contains(value)
+        && !ownTexts.contains { $0.includes(value) }
+    }
     host.secretItem = { name, value in
       if running.has(.renewsSecrets) { return "\(name)__\(running.versions.count + 2)" }
-      return stored.item(for: name, value: value, isRemembered: isRemembered(value))
+      return stored.item(for: name, value: value, isRemembered: isRemembered)
     }
     let conversion = try ComposeConversion.convert(given, name: running.name, hosts: hosts ?? [], on: host)
     submitted.job = try workplace.parse(conversion.job)
@@ -146,22 +155,26 @@ struct Application {
 
     secrets = stored
     for secret in conversion.secrets {
-      secrets.choose(secret.name, value: secret.value, isRemembered: isRemembered(secret.value))
+      secrets.choose(secret.name, value: secret.value, isRemembered: isRemembered)
     }
+    secrets.wanted = SecretReferences.items(of: job)
     let tracked = try workplace.tracked(local.keys.filter { !$0.hasPrefix("/") }.sorted())
     let committed = local.filter { tracked?[$0.key] ?? (tracked == nil && texts[$0.key] == nil) }
     let own = local.filter { committed[$0.key] == nil }.map(\.value)
-    claim(conversion.secrets, own: own, committed: Array(committed.values), workplace, running)
+    claim(conversion.secrets.filter(\.isPassword), own: own, committed: Array(committed.values), workplace, running)
     let untracked = local.keys.filter { !$0.hasPrefix("/") && committed[$0] == nil && tracked?[$0] == nil }
     let claims = FileClaims(of: self, local: local, own: Set(untracked), after: former, workplace, running)
     (inputs.uncommitted.claims, lostFiles) = (claims.claims, claims.losses)
     blankedSecrets = (secrets.dropped + secrets.replaced).isEmpty ? [] : (blankedSecrets + claims.blanked).sorted()
+    try secrets.makeRoom(among: running.versions)
     inputs.uncommitted = inputs.uncommitted.numbered(among: running.record.recentInputs)
     origin.inputsNumber = inputs.uncommitted.number
   }
 
   private mutating func take(_ conversion: ComposeConversion) {
     (notes, files, outsideFiles) = (conversion.notes, conversion.files, conversion.outsideFiles)
+    (inactiveServices, secretFiles) = (conversion.inactiveServices, conversion.secretFiles)
+    localImages = conversion.localImages
     builds = conversion.builds.map {
       ImageBuild(image: $0.image, arguments: $0.arguments, environment: $0.environment, mayPull: !$0.startsFromOwnImage)
     }
@@ -183,7 +196,7 @@ struct Application {
   /// Finds the `foreignSecrets`, and makes this checkout an owner of the values that it sets. A pipeline has another
   /// folder each time, so its token stands for it, and it also becomes an owner by bringing the value that runs.
   ///
-  /// `committed` has the texts of the files that every clone has, and `own` those of the other files.
+  /// `all` has only the passwords. A setting belongs to its file; see `FileClaims`. `committed` has the texts of the files that every clone has, and `own` those of the other files.
   private mutating func claim(
     _ all: [ComposeConversion.Secret], own: [String], committed: [String], _ workplace: Workplace,
     _ running: RunningApplication
@@ -194,24 +207,27 @@ struct Application {
     let names: Set = [workplace.identity.place, isPipeline ? pipeline : "", ApplicationSecrets.everybody]
     let formerFiles = running.privateInputs.texts.values
     let blanked = secrets.dropped.filter { item in
-      guard let value = secrets.items[item] else { return false }
-      let isInFiles = inputs.uncommitted.texts.values.contains { $0.contains(value) }
-      return formerFiles.contains { $0.contains(value) } && !isInFiles
+      guard let value = secrets.items[item], secrets.owners[item] != nil else { return false }
+      let isInFiles =
+        inputs.uncommitted.texts.values.contains { $0.includes(value) } || (own + committed).contains(value)
+      return formerFiles.contains { $0.includes(value) } && !isInFiles
     }
     // 0.2.0 has not recorded who set a secret, but each version knows the token that released it.
     let hasReleased = running.versions.contains { $0.submittedBy == workplace.token }
     // The data of a job that was removed still has its passwords.
     let replaced = running.current == nil ? secrets.superseded(in: running.variable.items) : secrets.replaced
-    foreignSecrets = (replaced + blanked).filter { item in
+    let passwords = Set(all.map(\.name))
+    let owned = replaced.filter { secrets.owners[$0] != nil || passwords.contains(ApplicationSecrets.secret(of: $0)) }
+    foreignSecrets = (owned + blanked).filter { item in
       secrets.owners[item].map(names.isDisjoint) ?? !hasReleased
     }.map(ApplicationSecrets.secret)
     for secret in all {
       guard let item = secrets.chosen[secret.name] else { continue }
       var added: Set<String> = []
-      if shell.contains(secret.value) || own.contains(where: { $0.contains(secret.value) }) {
+      if shell.contains(secret.value) || own.contains(where: { $0.includes(secret.value) }) {
         if workplace.isPipeline || shell.contains(secret.value) { added.insert(pipeline) }
         if !secrets.running.contains(item) || secrets.owners[item] == nil { added.insert(workplace.identity.place) }
-      } else if committed.contains(where: { $0.contains(secret.value) }) {
+      } else if committed.contains(where: { $0.includes(secret.value) }) {
         added.insert(ApplicationSecrets.everybody)
       } else if running.variable.items[item] == nil {
         // The value is put together, or quoted in its file.
@@ -222,9 +238,12 @@ struct Application {
     }
   }
 
-  /// Refuses to blank a setting, or to give a secret its default, because this shell lacks a variable.
-  private mutating func requireVariables(_ all: [ComposeOutline.Variable], _ running: RunningApplication) throws {
-    let former = inputs.uncommitted.variables
+  /// Refuses to blank a setting, or to give a secret its default, because this shell lacks a variable. Finds the
+  /// other `lostVariables`.
+  private mutating func requireVariables(
+    _ all: [ComposeOutline.Variable], _ shell: [String: String], _ running: RunningApplication
+  ) throws {
+    let former = Set(inputs.uncommitted.variables)
     let lost = all.filter { one in
       guard !one.isSet else { return false }
       guard running.record.variable.exists else { return one.value.isEmpty && running.variable.items[one.name] != nil }
@@ -237,6 +256,18 @@ struct Application {
       )
     }
     blankedSecrets = all.filter { $0.isBlankSecret && former.contains($0.name) }.map(\.name)
+    let exported = inputs.uncommitted.exported
+    var fallen = all.filter { one in
+      guard let mark = exported[one.name] else { return !one.isSet && former.contains(one.name) }
+      return shell[one.name] == nil && mark != ApplicationSecrets.mark(one.value)
+    }.map(\.name)
+    // Only the shell can set this one, and no file refers to it.
+    let chooser = "COMPOSE_ENV_FILES"
+    if exported[chooser] != nil, shell[chooser] == nil { fallen.append(chooser) }
+    lostVariables = running.current == nil ? [] : Set(fallen).sorted()
+    // Passwords have owners, who may replace them.
+    let names = Set(all.filter { shell[$0.name] != nil && !$0.isSecret }.map(\.name) + [chooser])
+    inputs.uncommitted.exported = shell.filter { names.contains($0) && !$1.isEmpty }.mapValues(ApplicationSecrets.mark)
     inputs.uncommitted.variables = Set(all.filter { $0.isSet && !$0.isBlank }.map(\.name)).sorted()
   }
 }

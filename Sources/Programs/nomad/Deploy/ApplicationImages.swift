@@ -2,61 +2,6 @@ import Base
 import HTTP
 import Workload
 
-/// An image that is built from the checkout.
-struct ImageBuild {
-  let image: String
-  /// The words after `docker`, from `build` on.
-  let arguments: [String]
-  /// What the engine gets in its environment, since `arguments` are visible to all users.
-  var environment: [String: String] = [:]
-  /// False if it starts from an image of the same application, which `--pull` would look for in a registry.
-  var mayPull = true
-
-  private static let repository = LocalEngine.privatePrefix + "build:"
-
-  /// The tags with which `arguments` begin.
-  var names: [String] {
-    stride(from: 1, to: arguments.count - 1, by: 2).prefix { arguments[$0] == "-t" }.map { arguments[$0 + 1] }
-  }
-
-  /// Builds the image. Returns its digest, and what is to be pushed unless the cluster has that build. This machine may
-  /// be a node, so the image gets its `names` only if it `isBase` for later builds.
-  func run(as name: String, in namespace: String, isBase: Bool, known: [ImageView], _ call: Invocation) throws
-    -> (digest: String, saved: SavedImage?)
-  {
-    guard let engine = LocalEngine.installed(call).first else {
-      throw ClientError(
-        text: "\(image) has to be built, which needs docker or podman; install one, or build on a host: "
-          + "git archive HEAD | ssh HOST nomad deploy -")
-    }
-    call.console.print("==> Building \(image)")
-    // A deploy from another checkout may move the image's tag meanwhile. And what a build prints depends on the engine
-    // and its image store, and need not name an image. So the build also gets a tag that nobody else uses.
-    let tag = Self.repository + randomBytes(8).hexadecimal
-    // This one stays, so that the next build finds its layers.
-    let lasting = Self.repository + ApplicationSecrets.hash(namespace + "/" + name).prefix(32)
-    let words =
-      [engine.program, "build", "-t", tag, "-t", lasting] + (call.flags.bool(.pull) && mayPull ? ["--pull"] : [])
-    // A quiet build prints all of its output if it fails.
-    let start = call.flags.bool(.verbose) ? ["sh", "-c", "exec \"$@\" >&2", "sh"] + words : words + ["--quiet"]
-    let rest = arguments.dropFirst(isBase ? 1 : 1 + 2 * names.count)
-    let isBuilt = try call.capture(start + rest, adding: environment).code == 0
-    // A build can fail, or be interrupted, after it has set the tag.
-    defer { engine.remove(tag: tag, mayBeMissing: !isBuilt) }
-    try ChildProgram.requireNoInterruption()
-    guard isBuilt else {
-      let hint = arguments.contains("--build-context") ? "; for additional_contexts, Docker needs buildx" : ""
-      throw ClientError(text: "the build of \(image) has failed, so nothing was released" + hint)
-    }
-    let latest = known.first { $0.name == name && $0.isCurrent && $0.copies != 0 }?.blobs.first?.digest
-    // Where the ID is the digest, as in Docker's classic store, an unchanged image need not be saved.
-    if let latest, try engine.id(of: tag) == latest { return (latest, nil) }
-    let saved = try SavedImage(engine.save(tag), name: name, known: known)
-    let digest = saved.image.reference.digest
-    return (digest, digest == latest ? nil : saved)
-  }
-}
-
 /// Writes into a job which build of each image it runs, so that no restart changes that.
 struct ApplicationImages {
   /// Those of the registries' images, by their names in the file.
@@ -70,10 +15,11 @@ struct ApplicationImages {
   private var unpushed: [SavedImage] = []
   private let pushed: [ImageView]
   private let client: APIClient
+  private let isCompose: Bool
 
   /// Asks for the digests that are not known yet. Until `build`, each built image is the one that runs.
   init(for application: Application, replacing current: JobView?, _ client: APIClient, _ call: Invocation) throws {
-    self.client = client
+    (self.client, isCompose) = (client, application.isCompose)
     let tasks = application.job.taskGroups.flatMap(\.tasks)
     let running = current?.taskGroups.flatMap(\.tasks) ?? []
     // Nomad's agents have no pushed images, which matters only if there is one to push.
@@ -88,6 +34,10 @@ struct ApplicationImages {
       guard let image = task.image, let name = ImageReference.canonical(image), !own.contains(name),
         seen.insert(image).inserted
       else { continue }
+      if application.localImages.contains(image) {
+        throw ClientError(
+          text: "\(image) has pull_policy: never, but the cluster lacks it; run 'nomad image push \(image)'")
+      }
       let pinned = running.compactMap(\.image).first { $0.hasPrefix(image + "@") }
       // After a `job run` without digests, the remembered one could be older than what has written the data.
       let remembered = application.inputs.digests[image].flatMap { $0.isEmpty || running.isEmpty ? $0 : nil }
@@ -105,13 +55,17 @@ struct ApplicationImages {
         ? "not pinned: no digest was found; -pull asks again" : "\(former == nil ? "pinned" : "upgraded") to \(short)"
       changes.append(.init("image", image, text))
     }
-    for build in application.builds {
+    for var build in application.builds {
       guard let name = ImageReference.canonical(build.image) else {
         throw ClientError(text: "\(build.image) cannot be the name of a build; use one such as myapp:1")
       }
       builds[name] = running.map(\.pushedBuild).first { $0.hasPrefix(name + "@") }
+      try build.withhold(application.secretFiles, call.system)
       unbuilt.append((name, build))
       changes.append(.init("image", name, "to be built; a new build replaces those who run it"))
+    }
+    for path in Set(unbuilt.flatMap { $0.build.contexts.values.flatMap(\.withheld) }).sorted() {
+      changes.append(.init("file", path, "stays out of the build, unless .dockerignore has !" + path))
     }
   }
 
@@ -124,7 +78,7 @@ struct ApplicationImages {
       let (digest, saved) = try build.run(as: name, in: client.namespace, isBase: isBase, known: pushed, call)
       if isBase { bases.formUnion(build.names) }
       if let saved { unpushed.append(saved) }
-      changes.removeAll { $0.name == name }
+      changes.removeAll { $0.kind == "image" && $0.name == name }
       let text = ImageReference(namespace: client.namespace, name: name, digest: digest).text
       guard builds.updateValue(text, forKey: name) != text else { continue }
       let earlier = versions.first { $0.taskGroups.flatMap(\.tasks).map(\.pushedBuild).contains(text) }
@@ -186,7 +140,11 @@ struct ApplicationImages {
       object[key] = .string(text)
       edited[field] = .object(object)
     }
-    if let digest = digests[image], !digest.isEmpty { set("image", in: .config, to: image + "@" + digest) }
+    if let digest = digests[image], !digest.isEmpty {
+      set("image", in: .config, to: image + "@" + digest)
+      // A later pull can bring nothing new, and would keep the task from starting while the registry is away.
+      if isCompose { edited[.config] = edited[.config]?.without("force_pull") }
+    }
     // The servers would take the last push, which may be somebody else's.
     if let name = ImageReference.canonical(image), let build = builds[name] {
       set(ImageReference.metaKey, in: .meta, to: build)

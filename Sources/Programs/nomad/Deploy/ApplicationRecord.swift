@@ -1,3 +1,4 @@
+import Archive
 import Base
 import HTTP
 
@@ -62,7 +63,7 @@ struct ApplicationRecord {
   var recentInputs: [PrivateInputs] = []
   /// The names of the volumes that any release has mounted.
   var volumes: [String] = []
-  /// For each item of the job's variable, the hash of the value that the files had for it.
+  /// For each item of the job's variable, the `ApplicationSecrets.mark` of the value that the files had for it.
   var secretOrigins: [String: String] = [:]
   /// For each item of the job's variable, who may replace it without a question: the places of checkouts, the tokens of
   /// pipelines, or `ApplicationSecrets.everybody`.
@@ -73,10 +74,13 @@ struct ApplicationRecord {
   /// and so adds the job's index.
   var amendment: (index: Int64, comment: String) = (0, "")
   private(set) var variable: GuardedVariable
+  /// The items as they were read, unpacked.
+  private let former: [String: String]
 
   private static let prefix = "nomadd-deploy/"
-  /// Below the servers' limit of 64 KiB for a variable.
-  private static let bytesMax = 56 << 10
+  /// The only item of a record that would not fit into a variable: its items as JSON, with gzip and Base64.
+  private static let packedItem = "packed"
+  private static let unpackedBytesMax = 4 << 20
   /// As many as a job keeps versions by default.
   private static let recentInputsMax = 6
 
@@ -91,23 +95,25 @@ struct ApplicationRecord {
 
   init(_ stored: GuardedVariable) {
     func lines(_ text: String?) -> [String] { (text ?? "").split(separator: "\n").map(String.init) }
+    let items = Self.unpacked(stored.items)
     func map(_ prefix: String) -> [String: String] {
       var result: [String: String] = [:]
-      for (key, text) in stored.items where key.hasPrefix(prefix) { result[String(key.dropFirst(prefix.count))] = text }
+      for (key, text) in items where key.hasPrefix(prefix) { result[String(key.dropFirst(prefix.count))] = text }
       return result
     }
-    let items = stored.items
-    variable = stored
+    (variable, former) = (stored, items)
     // Every deployer can write anything here, and that must not lock the others out.
     func parsed(_ text: String) -> PrivateInputs { PrivateInputs((try? JSONValue(parsing: Array(text.utf8))) ?? .null) }
     var latest = parsed(items["inputs", default: ""])
-    (latest.texts, latest.variables) = (map("file:"), lines(items["variables"]))
+    // Stored records may have the latest texts and names as items of their own.
+    latest.texts.merge(map("file:")) { _, own in own }
+    latest.variables += lines(items["variables"])
     inputs = Inputs(
       paths: lines(items["paths"]), hosts: lines(items["hosts"]), uncommitted: latest,
       repository: items["repository", default: ""], digests: map("image:"), notes: lines(items["notes"]))
     recentInputs = [latest] + map("inputs:").values.map(parsed).sorted { $0.number > $1.number }
     volumes = lines(items["volumes"])
-    secretOrigins = map("secret:")
+    secretOrigins = map("secret:").mapValues { String($0.prefix(ApplicationSecrets.markLength)) }
     secretOwners = map("owners:").mapValues { Set(lines($0)) }
     sources = map("source:")
     amendment = (Int64(items["origin-index", default: ""]) ?? 0, items["origin", default: ""])
@@ -115,30 +121,49 @@ struct ApplicationRecord {
 
   /// The items to store. Those that a later version has added stay as they are.
   var items: [String: String] {
-    // 0.2.0 reads the latest texts and names from items of their own.
-    var latest = inputs.uncommitted
-    (latest.texts, latest.variables) = ([:], [])
+    let latest = inputs.uncommitted
     let maps = [
-      "file:": inputs.uncommitted.texts, "image:": inputs.digests, "secret:": secretOrigins, "source:": sources,
+      "file:": [:], "image:": inputs.digests, "secret:": secretOrigins, "source:": sources,
       "owners:": secretOwners.mapValues { $0.sorted().joined(separator: "\n") }, "inputs:": [:],
     ]
-    var items = variable.items.filter { item in !maps.keys.contains { item.key.hasPrefix($0) } }
+    var items = former.filter { item in item.key != "variables" && !maps.keys.contains { item.key.hasPrefix($0) } }
     for (prefix, map) in maps {
       for (key, text) in map { items[prefix + key] = text }
     }
     let lists = [
-      "paths": inputs.paths, "hosts": inputs.hosts, "variables": inputs.uncommitted.variables, "notes": inputs.notes,
+      "paths": inputs.paths, "hosts": inputs.hosts, "notes": inputs.notes,
       "volumes": volumes, "repository": [inputs.repository], "origin": [amendment.comment],
       "origin-index": ["\(amendment.index)"], "inputs": [latest.json.text()],
     ]
     items.merge(lists.mapValues { $0.joined(separator: "\n") }) { _, new in new }
     var numbers: Set = [latest.number]
-    for recent in recentInputs where numbers.count < Self.recentInputsMax && numbers.insert(recent.number).inserted {
-      let size = items.reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count }
-      let text = recent.json.text()
-      if size + text.utf8.count < Self.bytesMax { items["inputs:\(recent.number)"] = text }
+    var recent = recentInputs.filter { numbers.insert($0.number).inserted }.prefix(Self.recentInputsMax - 1)
+      .map { ("inputs:\($0.number)", $0.json.text()) }
+    while true {
+      let packed = Self.packed(items.merging(recent) { _, new in new })
+      if packed.byteCount <= ApplicationSecrets.variableBytesMax || recent.popLast() == nil { return packed }
     }
-    return items
+  }
+
+  private static func packed(_ items: [String: String]) -> [String: String] {
+    guard items.byteCount > ApplicationSecrets.variableBytesMax,
+      case let text = Array(JSONValue(textsByName: items).text().utf8), text.count <= unpackedBytesMax,
+      let bytes = Gzip.compress([text])
+    else { return items }
+    return [packedItem: Base64.encode(bytes.bytes)]
+  }
+
+  /// Every deployer can write anything here, and that must not lock the others out. So what cannot be unpacked counts
+  /// as no record.
+  private static func unpacked(_ items: [String: String]) -> [String: String] {
+    guard let packed = items[packedItem] else { return items }
+    var text = Spool()
+    do {
+      try Gzip.expand(Spool(Base64.decode(packed)), limit: unpackedBytesMax) { text.append($0) }
+      return try JSONValue(parsing: text.inMemory).textsByName
+    } catch {
+      return [:]
+    }
   }
 
   /// Returns false if somebody else has written the record since it was read.

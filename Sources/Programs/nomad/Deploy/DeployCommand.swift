@@ -66,7 +66,7 @@ struct DeployCommand {
     printNotes(of: &application, call)
     if application.isCompose { try requireOwnHostNames(application.job, running, client) }
     let volumes = try ApplicationVolumes(for: application, running, client)
-    var images = try ApplicationImages(for: application, replacing: running.current, client, call)
+    var images = try ApplicationImages(for: application, replacing: running.current, client, checkout.invocation)
     application.inputs.digests = images.digests
 
     func decide(_ compare: (JobView) throws -> DiffView) rethrows -> DeployPlan {
@@ -80,6 +80,7 @@ struct DeployCommand {
       let body: RequestBody<JobRequestField> = [.job: job.json, .diff: true]
       return try client.json(client.put(running.path + "/plan", [], body)).as(PlanView.self).diff
     }
+    try plan.requireRoomInRecord()
     // A script gets the plan that knows its builds, or else the last one before the command has stopped.
     let builds = plan.unbuilt
     defer {
@@ -168,7 +169,10 @@ struct DeployCommand {
     }
     if !isChanged { ReleaseMonitor.readAhead(job: running.name, evaluation: reply.evalID, client) }
     let code = ReleaseMonitor.follow(job: running.name, evaluation: reply.evalID, client, call)
-    guard code != 0 else { return try printAddresses(routes) }
+    guard code != 0 else {
+      let outcome = try EndedServices(plan).mend(in: running.name, client, call)
+      return outcome == 0 ? try printAddresses(routes) : outcome
+    }
     // A checkout without `.env` must not get the one that has just failed. Without a connection the release may still
     // succeed, and the monitor has said so.
     let all = (try? client.list(running.path + "/deployments", of: DeploymentView.self)) ?? []

@@ -20,6 +20,16 @@ struct DeployLoss: Equatable {
     losses += application.blankedSecrets.map {
       .init(name: $0, text: "the secret \($0), which is empty here, would go")
     }
+    losses += application.lostVariables.map {
+      .init(name: $0, text: "\($0), which the last release had and this shell lacks, would get another value")
+    }
+    for group in comparison.oldGroups where application.inactiveServices.contains(group.name) {
+      let text = "\(group.name) would be removed, because COMPOSE_PROFILES has none of its profiles"
+      losses.append(.init(name: group.name, text: text))
+    }
+    losses += application.secrets.overruled.map {
+      .init(name: $0, text: "the value of \($0) that was set in the cluster would give way to that of the files")
+    }
     for name in application.foreignSecrets where !running.has(.overlooksSecret) {
       losses.append(.init(name: name, text: "the secret \(name), which another checkout has set, would be replaced"))
     }

@@ -55,8 +55,25 @@ struct DeployPlan {
     changes += found.filter { $0.kind != "image" }
     let (old, new) = (Set(running.current?.routes.map(\.rule) ?? []), Set(job.routes.map(\.rule)))
     changes += old.symmetricDifference(new).sorted().map { Change("route", $0, old.contains($0) ? "removed" : "new") }
+    changes += portChanges
     guard isChanged else { return }
     changes += diff.taskGroups.map { Change(application.isCompose ? "service" : "group", $0.name, summary(of: $0)) }
+  }
+
+  /// The ports of a running application that the internet would reach, or no longer reach.
+  private var portChanges: [Change] {
+    guard let current = running.current else { return [] }
+    func ports(_ job: JobView) -> Set<String> {
+      let all = job.taskGroups.flatMap { group in
+        group.networks.flatMap { $0.reservedPorts + $0.dynamicPorts }.filter { $0.json.text("HostNetwork") == "public" }
+          .map { "\(group.name):\($0.value > 0 ? $0.value : $0.to)" }
+      }
+      return Set(all)
+    }
+    let (old, new) = (ports(current), ports(job))
+    return old.symmetricDifference(new).sorted().map {
+      Change("port", $0, old.contains($0) ? "no longer public" : "becomes public")
+    }
   }
 
   /// The `diff` for the same job with the digests of its builds. The servers would not compare it before the push.
@@ -97,6 +114,14 @@ struct DeployPlan {
     pruned.prune(keeping: Set(running.versions.flatMap(SecretReferences.items)))
     return [.record(record.items), .secrets(application.secrets.items)] + register
       + [.secrets(pruned.items), .record(self.record(pruned).items)]
+  }
+
+  /// Throws if the servers would refuse the record, which would be after the builds.
+  func requireRoomInRecord() throws {
+    guard record(application.secrets).items.byteCount > ApplicationSecrets.variableBytesMax else { return }
+    let files = application.inputs.uncommitted.texts.keys.sorted().joined(separator: ", ")
+    throw ClientError(
+      text: "nothing was changed, because the cluster remembers at most 64 KiB, compressed, of \(files); shorten them")
   }
 
   /// The record after the release.

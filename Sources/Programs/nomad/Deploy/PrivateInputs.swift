@@ -17,6 +17,8 @@ struct PrivateInputs: Equatable {
   var texts: [String: String] = [:]
   /// The names of the variables that had a value.
   var variables: [String] = []
+  /// The `ApplicationSecrets.mark` of each setting that came from the shell.
+  var exported: [String: String] = [:]
   /// By path in the checkout.
   var claims: [String: Claim] = [:]
 
@@ -25,6 +27,7 @@ struct PrivateInputs: Equatable {
   init(_ json: JSONValue) {
     (number, variables) = (json.integer("Number"), json.texts("Variables"))
     for row in json.rows("Texts") { texts[row.text("Path")] = row.text("Text") }
+    for row in json.rows("Exported") { exported[row.text("Name")] = row.text("Mark") }
     for row in json.rows("Claims") {
       claims[row.text("Path")] = Claim(
         hash: row.text("Hash"), owners: Set(row.texts("Owners")), isComposeFile: row.flag("Compose"))
@@ -39,9 +42,10 @@ struct PrivateInputs: Equatable {
         "Compose": .bool(claim.isComposeFile),
       ]
     }
+    let marks = exported.sorted { $0.key < $1.key }.map { ["Name": .string($0), "Mark": .string($1)] as JSONValue }
     return [
       "Number": .integer(number), "Variables": JSONValue(texts: variables), "Texts": .array(files),
-      "Claims": .array(rows),
+      "Claims": .array(rows), "Exported": .array(marks),
     ]
   }
 
@@ -128,8 +132,4 @@ struct FileClaims {
     let names = changed.filter { !$0.isSecret }.map(\.name).sorted()
     return names.isEmpty ? nil : DeployLoss(name: path, text: sentence + ", changing " + names.joined(separator: ", "))
   }
-}
-
-extension String {
-  var isYAML: Bool { hasSuffix(".yaml") || hasSuffix(".yml") }
 }

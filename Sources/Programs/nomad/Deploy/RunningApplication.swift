@@ -23,6 +23,8 @@ struct RunningApplication {
   private(set) var mounts: [ComposeMount] = []
   /// By group, the folders that a running container's image declares as a `VOLUME`, and where it mounts nothing.
   var imageVolumes: [String: Set<String>] = [:]
+  /// Those that should run, or have ended by themselves.
+  var instances: [AllocationView] = []
   var plantedBug: PlantedBug?
 
   var current: JobView? { versions.first }
@@ -69,8 +71,10 @@ struct RunningApplication {
       variables: submission?.variables ?? "", record: try ApplicationRecord(of: name, client),
       variable: withSecrets ? try GuardedVariable(reading: variable, client) : GuardedVariable(path: variable))
     guard let order = versions.first?.order else { return running }
-    for stub in try client.list(path + "/allocations", of: AllocationView.self)
-    where stub.clientStatus == "running" && stub.desiredStatus == "run" && !order.isStep(stub.taskGroup) {
+    running.instances = try client.list(path + "/allocations", of: AllocationView.self).newestFirst.filter {
+      $0.desiredStatus == "run" && $0.nextAllocation.isEmpty
+    }
+    for stub in running.instances where stub.clientStatus == "running" && !order.isStep(stub.taskGroup) {
       let events = stub.taskStates.filter { $0.value.state == "running" }.flatMap(\.value.events)
       running.imageVolumes[stub.taskGroup, default: []].formUnion(events.flatMap(imageVolumes(in:)))
     }

@@ -2,15 +2,18 @@ import Compose
 import HTTP
 
 /// The places where a converted job reads items of its variable: `${secret.job.ITEM}` in a task's `env` and `config`,
-/// and a template that is nothing but an item.
+/// and a `SecretTemplate`.
 enum SecretReferences {
   private static let start = "${secret.job."
 
-  /// Nil if the template is anything else.
+  /// Nil unless the template is nothing but an item.
   static func item(ofTemplate text: String, job: String) -> String? {
-    guard text.hasPrefix("{{ with nomadVar `"), let dot = text.lastIndex(of: ".") else { return nil }
-    let item = String(text[dot...].dropFirst().prefix { $0 != " " })
-    return text == ComposeConversion.template(reading: item, at: "nomad/jobs/" + job) ? item : nil
+    var items: [String] = []
+    _ = SecretTemplate.redirecting(text, at: "nomad/jobs/" + job) {
+      items.append($0)
+      return $0
+    }
+    return items.first.flatMap { text == SecretTemplate.reading($0, at: "nomad/jobs/" + job) ? $0 : nil }
   }
 
   static func items(of job: JobView) -> Set<String> {
@@ -31,10 +34,10 @@ enum SecretReferences {
           if let value = object[key] { object[key] = redirecting(value, choose) }
         }
         return JSONValue.object(object).changingEach("Templates") { template in
-          guard var object = template.object, let item = item(ofTemplate: template.text("EmbeddedTmpl"), job: job.id)
+          guard var object = template.object,
+            let text = SecretTemplate.redirecting(template.text("EmbeddedTmpl"), at: "nomad/jobs/" + job.id, to: choose)
           else { return template }
-          object["EmbeddedTmpl"] = .string(
-            ComposeConversion.template(reading: choose(item), at: "nomad/jobs/" + job.id))
+          object["EmbeddedTmpl"] = .string(text)
           return .object(object)
         }
       }
@@ -48,10 +51,10 @@ enum SecretReferences {
       return .object(
         JSONObject(members: object.members.map { .init(name: $0.name, value: redirecting($0.value, choose)) }))
     case .string(let text) where text.utf8.contains(UInt8(ascii: "$")):
-      let parts = text.split(separator: start, omittingEmptySubsequences: false)
+      let parts = text.parts(separatedBy: start)
       let rest = parts.dropFirst().map { part in
-        let item = part.prefix { $0 != "}" }
-        return start + choose(String(item)) + part.dropFirst(item.count)
+        let item = part.utf8.prefix { $0 != UInt8(ascii: "}") }
+        return start + choose(String(Substring(item))) + Substring(part.utf8[item.endIndex...])
       }
       return .string(parts[0] + rest.joined())
     default: return value

@@ -1,7 +1,7 @@
 import HTTP
 
 /// Prints what the new tasks of a release have to say: all output of steps, and the last words of each group's first
-/// failure.
+/// failure, without the job's stored secrets.
 struct ReleaseOutput {
   private let client: APIClient
   private let console: Console
@@ -9,6 +9,8 @@ struct ReleaseOutput {
   /// How many bytes of each log have been printed.
   private var offsets: [[String]: Int] = [:]
   private var finishedSteps: Set<String> = []
+  /// Read when the first line is to be printed.
+  private var mask: SecretMask?
 
   private static let streams = ["stdout", "stderr"]
   private static let tailBytes = 16384, tailLines = 10
@@ -30,7 +32,7 @@ struct ReleaseOutput {
         do throws(ClientError) {
           for stream in Self.streams where offsets[[allocation.id, task, stream]] == nil {
             let bytes = try read(allocation, task, stream, origin: "end", offset: Self.tailBytes)
-            let lines = Self.lines(bytes[...])
+            let lines = try lines(bytes[...], of: allocation)
             for line in Self.lastWords(of: lines) { console.error("  | " + line) }
             guard lines.count > Self.tailLines else { continue }
             let words = "\(stream == "stderr" ? "-stderr " : "")\(allocation.id.prefix(8)) \(task.withoutControls())"
@@ -67,7 +69,9 @@ struct ReleaseOutput {
           let bytes = try read(step, task, stream, origin: "start", offset: offsets[key] ?? 0)
           let whole = bytes.lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0
           let end = hasEnded || bytes.count - whole > Self.tailBytes ? bytes.count : whole
-          for line in Self.lines(bytes[..<end]) { console.print("\(step.taskGroup.withoutControls()) | \(line)") }
+          for line in try lines(bytes[..<end], of: step) {
+            console.print("\(step.taskGroup.withoutControls()) | \(line)")
+          }
           offsets[key, default: 0] += end
         }
       }
@@ -85,9 +89,13 @@ struct ReleaseOutput {
   }
 
   /// Colours are dropped, and no other control character reaches the terminal.
-  private static func lines(_ bytes: ArraySlice<UInt8>) -> [String] {
+  private mutating func lines(_ bytes: ArraySlice<UInt8>, of allocation: AllocationView) throws(ClientError) -> [String]
+  {
+    guard !bytes.isEmpty else { return [] }
+    let mask = if let mask { mask } else { try SecretMask(of: allocation.jobID, client) }
+    self.mask = mask
     let parts = String(decoding: bytes, as: UTF8.self).split(separator: "\u{1B}[", omittingEmptySubsequences: false)
     let plain = parts.enumerated().map { $0 == 0 ? $1 : $1.drop { $0 < "@" && !$0.isNewline }.dropFirst() }
-    return String(plain.joined()).split { $0.isNewline }.map { String($0).withoutControls(but: "\t") }
+    return String(plain.joined()).split { $0.isNewline }.map { mask.applied(to: String($0)).withoutControls(but: "\t") }
   }
 }

@@ -1,0 +1,105 @@
+import Base
+import Glibc
+import HTTP
+import Workload
+
+/// An image that is built from the checkout.
+struct ImageBuild {
+  let image: String
+  /// The words after `docker`, from `build` on.
+  let arguments: [String]
+  /// What the engine gets in its environment, since `arguments` are visible to all users.
+  var environment: [String: String] = [:]
+  /// False if it starts from an image of the same application, which `--pull` would look for in a registry.
+  var mayPull = true
+  /// By their positions in `arguments`, the folders that have secrets which the build must not see.
+  private(set) var contexts: [Int: BuildContext] = [:]
+
+  private static let repository = LocalEngine.privatePrefix + "build:"
+
+  /// The tags with which `arguments` begin.
+  var names: [String] {
+    stride(from: 1, to: arguments.count - 1, by: 2).prefix { arguments[$0] == "-t" }.map { arguments[$0 + 1] }
+  }
+
+  /// Finds the `contexts`. The paths of `secretFiles` are absolute.
+  mutating func withhold(_ secretFiles: [String], _ system: LocalSystem) throws {
+    guard !secretFiles.isEmpty else { return }
+    for position in arguments.indices.dropFirst() {
+      let isMain = position == arguments.count - 1
+      guard isMain || arguments[position - 1] == "--build-context" else { continue }
+      let path = isMain ? arguments[position] : String(arguments[position].drop { $0 != "=" }.dropFirst())
+      let dockerfile = isMain ? dockerfilePosition.map { system.absolute(arguments[$0]).normalizedPath } : nil
+      // An address is no folder that has files.
+      let context = try BuildContext(system.absolute(path), dockerfile: dockerfile, secretFiles: secretFiles)
+      if !context.withheld.isEmpty { contexts[position] = context }
+    }
+  }
+
+  private var dockerfilePosition: Int? { arguments.dropLast().firstIndex(of: "-f").map { $0 + 1 } }
+
+  /// Calls `work` with `arguments`, in which copies stand for the `contexts` until it returns.
+  private func withCopies<Result>(_ call: Invocation, _ work: ([String]) throws -> Result) throws -> Result {
+    guard !contexts.isEmpty else { return try work(arguments) }
+    let root = call.temporaryFolder + "/nomad-build-" + randomBytes(8).hexadecimal
+    guard unsafe mkdir(root, 0o700) == 0 else {
+      throw ClientError(text: "\(root): \(systemMessage(errno)); set TMPDIR")
+    }
+    defer {
+      if (try? call.capture(["sh", "-c", "chmod -R u+rwX \"$0\" && rm -rf \"$0\"", root]).code) != 0 {
+        call.console.error("Warning: \(root) could not be removed.")
+      }
+    }
+    var words = arguments
+    for (position, context) in contexts {
+      let copy = "\(root)/\(position)"
+      try context.copy(to: copy, call)
+      let isMain = position == words.count - 1
+      words[position] = isMain ? copy : words[position].prefix { $0 != "=" } + "=" + copy
+      // For a Dockerfile outside the context, the classic builder changes .dockerignore anew in each build.
+      guard isMain, let file = dockerfilePosition,
+        let inside = BuildContext.path(LocalSystem.resolve(call.system.absolute(words[file])), in: context.folder)
+      else { continue }
+      words[file] = copy + "/" + inside
+    }
+    return try work(words)
+  }
+
+  /// Builds the image. Returns its digest, and what is to be pushed unless the cluster has that build. This machine may
+  /// be a node, so the image gets its `names` only if it `isBase` for later builds.
+  func run(as name: String, in namespace: String, isBase: Bool, known: [ImageView], _ call: Invocation) throws
+    -> (digest: String, saved: SavedImage?)
+  {
+    guard let engine = LocalEngine.installed(call).first else {
+      throw ClientError(
+        text: "\(image) has to be built, which needs docker or podman; install one, or build on a host: "
+          + "git archive HEAD | ssh HOST nomad deploy -")
+    }
+    call.console.print("==> Building \(image)")
+    // A deploy from another checkout may move the image's tag meanwhile. And what a build prints depends on the engine
+    // and its image store, and need not name an image. So the build also gets a tag that nobody else uses.
+    let tag = Self.repository + randomBytes(8).hexadecimal
+    // This one stays, so that the next build finds its layers.
+    let lasting = Self.repository + ApplicationSecrets.hash(namespace + "/" + name).prefix(32)
+    let words =
+      [engine.program, "build", "-t", tag, "-t", lasting] + (call.flags.bool(.pull) && mayPull ? ["--pull"] : [])
+    // A quiet build prints all of its output if it fails.
+    let start = call.flags.bool(.verbose) ? ["sh", "-c", "exec \"$@\" >&2", "sh"] + words : words + ["--quiet"]
+    let isBuilt = try withCopies(call) {
+      try call.capture(start + $0.dropFirst(isBase ? 1 : 1 + 2 * names.count), adding: environment).code == 0
+    }
+    // A build can fail, or be interrupted, after it has set the tag.
+    defer { engine.remove(tag: tag, mayBeMissing: !isBuilt) }
+    try ChildProgram.requireNoInterruption()
+    guard isBuilt else {
+      let hint = arguments.contains("--build-context") ? "; for additional_contexts, Docker needs buildx" : ""
+      throw ClientError(text: "the build of \(image) has failed, so nothing was released" + hint)
+    }
+    let latest = known.first { $0.name == name && $0.isCurrent && $0.copies != 0 }?.blobs.first?.digest
+    // Where the ID is the digest, as in Docker's classic store, an unchanged image need not be saved.
+    if let latest, try engine.id(of: tag) == latest { return (latest, nil) }
+    let saved = try SavedImage(engine.save(tag), name: name, known: known)
+    let digest = saved.image.reference.digest
+    return (digest, digest == latest ? nil : saved)
+  }
+}
