@@ -12,7 +12,7 @@ import Testing
     "Flags/StandardError.swift", "Archive/Gzip.swift", "Configuration/DiskFiles.swift", "JobFile/Values/Number.swift",
     "JobFile/Functions/Secrets.swift", "JobFile/Functions/YAMLEvents.swift", "Allocations/Shared.swift",
     "Dashboard/WebUIFiles.swift", "/Descriptors/", "APIClient/AgentConnection.swift", "Routes/RoutesTask.swift",
-    "Programs/SetUp/", "Reading/ComposeYAML.swift", "APIClient/LocalAgent.swift", "Migration/RepositoryFile.swift",
+    "Programs/SetUp/", "APIClient/LocalAgent.swift", "Migration/RepositoryFile.swift",
     "GRPC/GRPCCall.swift", "/SQLite/",
   ]
 
