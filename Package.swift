@@ -222,7 +222,7 @@ let package = Package(
 
     tests("Languages/JobFile", ["JobFile", "JobRules"], excluding: ["Corpus"]),
     tests("Languages/Templates", ["Configuration", "Templates"], excluding: ["Corpus"]),
-    tests("Languages/Compose", ["Compose"]),
+    tests("Languages/Compose", ["Compose"], excluding: ["Corpus"]),
     tests("Languages/Policies", ["Policies"]),
 
     tests("Server/Region", ["Region"]),

@@ -105,6 +105,7 @@ nav:
           - docs/reference/vault.md
       - docs/reference/compose.md
       - docs/reference/deploy.md
+      - docs/reference/files.md
       - docs/reference/settings.md
       - docs/reference/command.md
       - docs/reference/api.md

@@ -1,4 +1,5 @@
 import Base
+import SavedText
 
 /// An application as `docker compose config` shows it.
 struct ComposeProject {
@@ -20,7 +21,14 @@ struct ComposeLoader {
   /// The folders whose variables have been read.
   private var projectFolders: Set<String> = []
   private var filesRead: [String] = []
+  /// By path, the services of the files that `extends` has named, for the variables that hold now.
+  private var parents: [String: ComposeMembers] = [:]
+  private var budget: ComposeBudget { variables.budget }
   private static let depthMax = 16
+  /// Compose takes the first of these that a folder has, whichever of the usual files it has found.
+  private static let overrides = [
+    "compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml",
+  ]
 
   init(_ fence: ComposeFence) {
     self.fence = fence
@@ -34,24 +42,32 @@ struct ComposeLoader {
 
   private mutating func outline(of paths: [String], named wanted: String?) throws -> ComposeOutline {
     let base = paths[0].parentFolder
-    var name = base.lastComponent
-    var isNamed = wanted != nil || variables.values["COMPOSE_PROJECT_NAME"] != nil
+    let chosen = variables.values["COMPOSE_PROJECT_NAME"].flatMap { $0.isEmpty ? nil : $0 }
+    var written: ComposeValue?
     var services: Set<String> = []
+    // `project` reads the files again, and they should count only once.
+    let budget = ComposeBudget()
     for path in paths {
-      let root = try parse(path, base: base, for: nil)
-      services.formUnion(root["services"]?.members.map(\.name) ?? [])
-      guard let own = root["name"] else { continue }
-      isNamed = true
-      try variables.expand(own, &notes)
-      name = try own.string()
+      for root in try parse(path, base: base, for: nil, budget) {
+        services.formUnion(root["services"]?.members.map(\.name) ?? [])
+        if let own = root["name"], try !own.string().isEmpty { written = own }
+      }
     }
-    name = wanted ?? variables.values["COMPOSE_PROJECT_NAME"] ?? name
-    name = name.lowercased().filter { $0.isOfName || $0 == "-" }
+    if let written { try variables.expand(written, &notes) }
+    let given = wanted ?? chosen ?? written?.text.flatMap { $0.isEmpty ? nil : $0 }
+    var name = (given ?? base.lastComponent).lowercased().filter { $0.isOfName || $0 == "-" }
+    if name.slug.isEmpty, wanted ?? chosen == nil, given != nil, let written {
+      throw written.expected("a name with a letter")
+    }
     name = name.slug.isEmpty ? "app" : String(name.drop { !$0.isAlphanumeric })
+    if wanted == nil, let chosen, chosen != name {
+      throw ComposeError(
+        "A name has lower-case letters, digits, dashes and underscores. Try COMPOSE_PROJECT_NAME=\(name).", at: nil)
+    }
     if let wanted, wanted != name {
       throw ComposeError("A name has lower-case letters, digits, dashes and underscores. Try -name \(name).", at: nil)
     }
-    return ComposeOutline(name: name, isNamed: isNamed, services: services)
+    return ComposeOutline(name: name, isNamed: given != nil, services: services)
   }
 
   mutating func project(_ given: [String], named wanted: String?) throws -> ComposeProject {
@@ -65,7 +81,10 @@ struct ComposeLoader {
     if paths.count == 1, let path = override(of: first).map(host.relative) {
       notes.add("This file was not read. To merge it, name it too.", at: ComposePlace(file: path, base: base))
     }
-    let active = variables.values["COMPOSE_PROFILES", default: ""].fields(",").map { $0.trimmed() }
+    let active = variables.values["COMPOSE_PROFILES", default: ""].split(
+      separator: ",", omittingEmptySubsequences: false
+    )
+    .map { String($0).trimmed() }
     var services: [ComposeValue.Member] = []
     for (name, service) in root["services"]?.members ?? [] {
       if let profiles = service["profiles"], let profile = profiles.texts.first, !active.contains("*"),
@@ -75,12 +94,13 @@ struct ComposeLoader {
         continue
       }
       for profile in service["profiles"]?.elements ?? [] {
-        let chooser = variables.fromMemory.contains("COMPOSE_PROFILES") ? "COMPOSE_PROFILES" : profile.rememberedSource
+        let chooser = variables.isRemembered("COMPOSE_PROFILES") ? "COMPOSE_PROFILES" : profile.rememberedSource
         if let chooser { throw ComposeError(remembered: chooser, chooses: "the service \(name)", at: profile.place) }
       }
       try completeEnvironment(of: service)
       services.append((name, service))
     }
+    try ComposeConsistency.check(services, in: root, budget)
     return ComposeProject(name: name, root: root, services: services, variables: variables, files: filesRead.distinct)
   }
 
@@ -109,7 +129,7 @@ struct ComposeLoader {
     try addProjectVariables(in: folder)
     guard let list = variables.values["COMPOSE_FILE"], !list.isEmpty else { return nil }
     // To ignore a remembered value would release other files than the last time.
-    for name in ["COMPOSE_FILE", "COMPOSE_PATH_SEPARATOR"] where variables.fromMemory.contains(name) {
+    for name in ["COMPOSE_FILE", "COMPOSE_PATH_SEPARATOR"] where variables.isRemembered(name) {
       throw ComposeError(remembered: name, chooses: "the Compose files", at: nil)
     }
     let separator = variables.values["COMPOSE_PATH_SEPARATOR"].flatMap { $0.isEmpty ? nil : $0 } ?? ":"
@@ -121,12 +141,21 @@ struct ComposeLoader {
   private mutating func addProjectVariables(in folder: String) throws {
     guard projectFolders.insert(folder).inserted else { return }
     let others = host.environment["COMPOSE_ENV_FILES", default: ""].fields(",")
-    for path in others.reversed().map({ host.absolute($0, from: host.directory) }) {
-      if host.substitute(for: path) == nil { _ = try text(path, for: nil) }
-      try addVariables(from: path)
-    }
     let isDisabled = host.environment["COMPOSE_DISABLE_ENV_FILE"]?.lowercased().isOne(of: "1 t true") == true
-    if others.isEmpty, !isDisabled { try addVariables(from: folder + "/.env") }
+    guard others.isEmpty else {
+      return try addVariables(from: others.map { host.absolute($0, from: host.directory) }, for: nil)
+    }
+    if !isDisabled { try addVariables(from: usualVariables(in: folder), for: nil) }
+  }
+
+  /// The folder's `.env`, if it has or had one. A folder of that name is a Python environment.
+  private func usualVariables(in folder: String) -> [String] {
+    let path = folder + "/.env"
+    switch host.entry(path) {
+    case .file, .other: return [path]
+    case .missing: return host.remembered(path) == nil ? [] : [path]
+    case .folder: return []
+    }
   }
 
   private mutating func noteVariables(at place: ComposePlace) {
@@ -151,19 +180,35 @@ struct ComposeLoader {
 
   private func override(of path: String) -> String? {
     let stem = path[..<(path.lastIndex(of: ".") ?? path.endIndex)]
-    return ["yml", "yaml"].map { "\(stem).override.\($0)" }.first { host.entry($0) != .missing }
+    let isUsual = ComposeOutline.usualFiles.contains(path.lastComponent)
+    let paths =
+      isUsual
+      ? Self.overrides.map { (path + "/../" + $0).normalizedPath } : ["yml", "yaml"].map { "\(stem).override.\($0)" }
+    return paths.first { host.entry($0) != .missing }
   }
 
-  private mutating func text(_ path: String, for user: ComposeValue?) throws -> String {
+  private mutating func text(_ path: String, for user: ComposeValue?, _ budget: ComposeBudget) throws -> String {
     try fence.admit(path, at: user?.place)
-    filesRead.append(host.relative(path))
-    if let text = host.text(path) { return text }
-    let problem = host.entry(path) == .missing ? "does not exist" : "is no readable text file"
-    throw ComposeError("\(host.relative(path)) \(problem).", at: user?.place)
+    let name = host.relative(path)
+    filesRead.append(name)
+    let entry = host.entry(path)
+    if case .file(let size, _) = entry, size > ComposeBudget.fileBytesMax {
+      throw ComposeError("\(name) is larger than the limit of 4 MiB. Check that it is the right file.", at: user?.place)
+    }
+    guard case .file = entry, let bytes = host.read(path) else {
+      throw ComposeError("\(name) \(entry == .missing ? "does not exist" : "is no readable file").", at: user?.place)
+    }
+    try budget.spend(files: 1, bytes: bytes.count, at: user?.place)
+    do { return try String(saved: bytes).streamSafe } catch {
+      throw ComposeError("\(name): \(error.reason).", at: nil)
+    }
   }
 
-  private mutating func parse(_ path: String, base: String, for user: ComposeValue?) throws -> ComposeValue {
-    try ComposeYAML.value(of: text(path, for: user), in: ComposePlace(file: host.relative(path), base: base))
+  private mutating func parse(_ path: String, base: String, for user: ComposeValue?, _ budget: ComposeBudget) throws
+    -> [ComposeValue]
+  {
+    let file = ComposePlace(file: host.relative(path), base: base)
+    return try ComposeYAML.documents(in: text(path, for: user, budget), of: file, budget)
   }
 
   private func path(_ value: ComposeValue) throws -> String {
@@ -172,22 +217,17 @@ struct ComposeLoader {
     return path
   }
 
-  /// One file, with its variables replaced and its short forms widened so that they merge.
-  private mutating func document(_ path: String, base: String, for user: ComposeValue?) throws -> ComposeValue {
-    let root = try parse(path, base: base, for: user)
-    try variables.expand(root, &notes)
-    for (_, service) in root.peek("services")?.members ?? [] {
-      if let build = service.peek("build"), build.text != nil {
-        build.content = .map([("context", build.copy())])
+  /// The documents of one file, with their variables replaced and their short forms widened so that they merge.
+  private mutating func documents(_ path: String, base: String, for user: ComposeValue?) throws -> [ComposeValue] {
+    let roots = try parse(path, base: base, for: user, budget)
+    for root in roots {
+      try variables.expand(root, &notes)
+      try ComposeShape.file.widen(root, name: ComposeShape.fileName)
+      if let services = root.peek("services"), !services.isReset {
+        guard case .map = services.content else { throw services.expected("a map of services") }
       }
-      if let files = service.peek("env_file"), files.text != nil {
-        files.content = .list([files.copy()])
-      }
-      for key in ["environment", "labels", "sysctls", "depends_on", "networks"] { try service.peek(key)?.turnIntoMap() }
-      for key in ["args", "additional_contexts"] { try service.peek("build")?.peek(key)?.turnIntoMap() }
-      try service.peek("deploy")?.peek("labels")?.turnIntoMap()
     }
-    return root
+    return roots
   }
 
   private mutating func load(_ paths: [String], base: String, for user: ComposeValue?, depth: Int) throws
@@ -196,81 +236,124 @@ struct ComposeLoader {
     guard depth < Self.depthMax else { throw ComposeError("The files include each other.", at: user?.place) }
     var result = ComposeValue(.map([]), at: ComposePlace(file: host.relative(paths[0]), base: base))
     for file in paths {
-      let root = try document(file, base: base, for: user)
-      for entry in root.peek("include")?.elements ?? [] {
-        let files = try (entry["path"] ?? entry).elements.map(path)
-        guard let folder = try entry["project_directory"].map(path) ?? files.first?.parentFolder else { continue }
-        let outer = variables.values
-        for own in try entry["env_file"]?.elements.reversed().map(path) ?? [folder + "/.env"] {
-          try addVariables(from: own)
+      for var root in try documents(file, base: base, for: user) {
+        if let list = root.peek("include"), !list.isReset {
+          try ComposeShape.file.member("include")?.settle(list, name: "include", budget)
+          // Of two included files, the earlier one wins.
+          for entry in list.elements { root = try ComposeShape.file.merge(included(entry, depth: depth), root, budget) }
         }
-        result = result.overridden(by: try load(files, base: folder, for: entry, depth: depth + 1))
-        variables.values = outer
+        if let services = root.peek("services"), !services.isReset {
+          let own = ComposeMembers(services.members)
+          services.content = .map(try own.all.map { ($0.name, try extended($0.value, among: own, depth: 0)) })
+        }
+        result = try ComposeShape.file.merge(result, root, budget)
+        try result.dropTags(budget)
+        try ComposeShape.file.settle(result, name: ComposeShape.fileName, budget)
       }
-      for (name, service) in root.peek("services")?.members ?? [] {
-        root.peek("services")?.set(name, try extended(service, in: root, depth: 0))
-      }
-      result = result.overridden(by: root)
+    }
+    for (_, service) in result.peek("services")?.members ?? [] {
+      guard let build = service.peek("build"), build.peek("context") == nil else { continue }
+      let place = ComposePlace(file: build.place.file, base: base, line: build.place.line)
+      build.set("context", ComposeValue(.text("."), at: place))
     }
     return result
   }
 
-  private mutating func extended(_ service: ComposeValue, in root: ComposeValue, depth: Int) throws -> ComposeValue {
-    guard let link = service.peek("extends") else { return service }
+  /// What an entry of `include` adds. It is read with its own variables, which do not outlast it.
+  private mutating func included(_ entry: ComposeValue, depth: Int) throws -> ComposeValue {
+    let files = try (entry["path"] ?? entry).elements.map(path)
+    guard let first = files.first else { throw entry.expected("a file to include") }
+    let folder = try entry["project_directory"].map(path) ?? first.parentFolder
+    let outer = (variables: variables, parents: parents)
+    parents = [:]
+    try addVariables(from: entry["env_file"]?.elements.map(path) ?? usualVariables(in: folder), for: entry)
+    let result = try load(files, base: folder, for: entry, depth: depth + 1)
+    for (_, service) in result.peek("services")?.members ?? [] {
+      guard let environment = service.peek("environment") else { continue }
+      environment.content = .map(
+        environment.members.map { name, value in
+          let isOwn = outer.variables.values[name] == nil && variables.values[name] != nil
+          return (name, isOwn ? passing(name, value) : value)
+        })
+    }
+    variables.restore(outer.variables)
+    parents = outer.parents
+    result.content = .map(result.members.filter { !$0.name.isOne(of: "name version include") })
+    return result
+  }
+
+  private mutating func extended(_ service: ComposeValue, among services: ComposeMembers, depth: Int) throws
+    -> ComposeValue
+  {
+    guard let link = service.peek("extends"), !link.isReset else { return service }
     guard depth < Self.depthMax else { throw ComposeError("The services extend each other.", at: link.place) }
-    var source = root
-    if let file = try link["file"].map(path) { source = try document(file, base: file.parentFolder, for: link) }
+    try ComposeShape.service.member("extends")?.settle(link, name: "extends", budget)
+    let source = try link["file"].map { try self.services(in: path($0), for: link) } ?? services
     let name = try (link["service"] ?? link).string()
     try (link["service"] ?? link).requireLocalChoice(of: "a service")
-    guard let parent = source.peek("services")?.peek(name) else {
+    guard let parent = source[name] else {
       throw ComposeError("There is no service \(name) to extend.", at: link.place)
     }
-    let result = try extended(parent, in: source, depth: depth + 1).overridden(by: service)
+    let inherited = try extended(parent, among: source, depth: depth + 1).clone(budget, for: link.place)
+    try inherited.dropTags(budget)
+    let result = try ComposeShape.service.merge(inherited, service, budget).copy()
     result.set("extends", nil)
-    result.place = service.place
+    (result.place, result.tag) = (service.place, service.tag)
     return result
   }
 
-  private mutating func readVariables(_ path: String, for user: ComposeValue?) throws -> [ComposeValue.Member] {
-    let file = ComposePlace(file: host.relative(path), base: path.parentFolder)
-    let substitute = host.substitute(for: path)
-    let content = try substitute ?? text(path, for: user)
-    let isRaw = user?["format"]?.text == "raw"
-    return try variables.read(content, in: file, isRaw: isRaw, isRemembered: substitute != nil, &notes)
+  /// The services of a file that `extends` names.
+  private mutating func services(in file: String, for link: ComposeValue) throws -> ComposeMembers {
+    if let known = parents[file] { return known }
+    var root = ComposeValue(.map([]), at: link.place)
+    for next in try documents(file, base: file.parentFolder, for: link) {
+      root = try ComposeShape.file.merge(root, next, budget)
+      try root.dropTags(budget)
+    }
+    let services = ComposeMembers(root.peek("services")?.members ?? [])
+    parents[file] = services
+    return services
   }
 
-  /// Variables that are already set stay.
-  private mutating func addVariables(from path: String) throws {
-    let isFile = if case .file = host.entry(path) { true } else { false }
-    guard isFile || host.substitute(for: path) != nil else { return }
-    for (name, value) in try readVariables(path, for: nil).reversed() where variables.values[name] == nil {
-      variables.values[name] = value.text
-    }
+  // MARK: Files of variables
+
+  private mutating func readVariables(_ path: String, for user: ComposeValue?) throws -> ComposeVariables.File {
+    let file = ComposePlace(file: host.relative(path), base: path.parentFolder)
+    let substitute = host.substitute(for: path)
+    try budget.spend(bytes: substitute?.utf8.count ?? 0, at: user?.place)
+    let content =
+      try substitute.map { String($0.trimmingPrefix(String.byteOrderMark)) } ?? text(path, for: user, budget)
+    let format = user?.peek("format")
+    if let format, format.text != "raw" { throw ComposeError("Write raw, or remove it.", at: format.place) }
+    format?.markUsed()
+    return (try ComposeEnvFile.assignments(in: content, of: file, isRaw: format != nil), substitute != nil)
+  }
+
+  private mutating func addVariables(from paths: [String], for user: ComposeValue?) throws {
+    let files = try paths.map { try readVariables($0, for: user) }
+    try variables.add(files, &notes)
+  }
+
+  /// An entry of `environment`. One without a value gets that of the project's variable, if there is one.
+  private mutating func passing(_ name: String, _ value: ComposeValue) -> ComposeValue {
+    guard value.text == nil else { return value }
+    variables.passed.append((name, variables.values[name] ?? ""))
+    guard let traced = variables.traced(name) else { return value }
+    let result = ComposeValue(traced, at: value.place)
+    result.tracedName = value.tracedName
+    return result
   }
 
   private mutating func completeEnvironment(of service: ComposeValue) throws {
-    let all = ComposeValue(.map([]), at: service.place)
-    let outer = variables.values
+    let own = (service.peek("environment")?.members ?? []).map { ($0.name, passing($0.name, $0.value)) }
+    var files: [ComposeVariables.File] = []
     for entry in service["env_file"]?.elements ?? [] {
       let file = try path(entry["path"] ?? entry)
       if entry["required"]?.isTrue == false, host.entry(file) == .missing, host.remembered(file) == nil { continue }
-      for (name, value) in try readVariables(file, for: entry) {
-        value.isFromEnvFile = true
-        all.set(name, value)
-        variables.values[name] = outer[name] ?? value.text
-      }
+      files.append(try readVariables(file, for: entry))
     }
-    variables.values = outer
-    for (name, value) in service.peek("environment")?.members ?? [] {
-      guard value.elements.isEmpty else {
-        _ = try value.string()
-        all.set(name, value)
-        continue
-      }
-      variables.passed.append((name, outer[name] ?? ""))
-      all.set(name, variables.traced(name).map { ComposeValue($0, at: value.place) })
-      all.peek(name)?.tracedName = value.tracedName
-    }
-    service.set("environment", all)
+    var all = try variables.members(of: files, beside: own, &notes)
+    for (name, value) in own { all[name] = value }
+    service.set("environment", ComposeValue(.map(all.all.filter { $0.value.text != nil }), at: service.place))
   }
 }

@@ -16,6 +16,9 @@ final class ComposeValue {
   var place: ComposePlace
   /// The YAML tag, such as `!reset`.
   var tag = ""
+  var kind = Kind.text
+  /// Whether Compose holds this map as a list of `NAME=VALUE`, as it does once it has merged two.
+  var wasList = false
   /// Its text with the variables that went into it; nil if it is as written.
   private var trace: TracedText?
   /// For a member that was an entry `NAME=VALUE` of a list, that name with the variables that went into it.
@@ -44,7 +47,7 @@ final class ComposeValue {
 
   func copy() -> ComposeValue {
     let result = ComposeValue(content, at: place)
-    (result.trace, result.rememberedSource) = (trace, rememberedSource)
+    (result.trace, result.rememberedSource, result.kind) = (trace, rememberedSource, kind)
     return result
   }
 
@@ -117,29 +120,13 @@ final class ComposeValue {
 
   /// A size such as `1.5g`, in bytes.
   func byteCount() throws -> Int {
-    let size = try string().lowercased()
-    let digits = size.prefix { $0.isNumber || $0 == "." }
-    let unit = size.dropFirst(digits.count).first { $0 != " " } ?? "b"
-    guard let power = Array("bkmgt").firstIndex(of: unit), let number = Double(digits),
-      case let bytes = number * Double(1 << (10 * power)), bytes < 1e15
-    else { throw expected("a size such as 512m") }
-    return Int(bytes)
+    guard let bytes = try string().bytesOfSize else { throw expected("a size such as 512m") }
+    return bytes
   }
 
   /// A duration such as `1m30s`, rounded up to at least one second.
   func seconds() throws -> Int {
-    let units: [Substring: Double] = ["ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1, "m": 60, "h": 3600, "d": 86400]
-    var rest = try string()[...]
-    var total = 0.0
-    while !rest.isEmpty {
-      let digits = rest.prefix { !$0.isLetter }
-      let unit = rest.dropFirst(digits.count).prefix(while: \.isLetter)
-      guard let number = Double(digits), (0..<1e9).contains(number), let factor = units[unit], total < 1e9 else {
-        throw expected("a duration such as 30s")
-      }
-      total += number * factor
-      rest = rest[unit.endIndex...]
-    }
+    guard let total = try string().secondsOfDuration else { throw expected("a duration such as 30s") }
     return max(1, Int(total) + (total > Double(Int(total)) ? 1 : 0))
   }
 
@@ -153,27 +140,6 @@ final class ComposeValue {
     return words
   }
 
-  // MARK: Merging
-
-  /// Turns a list of `NAME=VALUE` or `NAME` into the map that means the same.
-  func turnIntoMap() throws {
-    guard case .list(let elements) = content else { return }
-    content = .map([])
-    for element in elements {
-      _ = try element.string()
-      let (name, value) = element.traced.cut(at: "=")
-      let member = element.copy()
-      member.tracedName = name
-      if let value {
-        member.traced = value
-      } else {
-        try element.requireLocalChoice(of: "a name")
-        member.content = .null
-      }
-      set(name.text, member)
-    }
-  }
-
   /// Replaces, appends or, for nil, removes a member.
   func set(_ name: String, _ value: ComposeValue?) {
     var all = members
@@ -181,22 +147,5 @@ final class ComposeValue {
     all.removeAll { $0.name == name }
     if let value { all.insert((name, value), at: at) }
     content = .map(all)
-  }
-
-  /// Maps are merged and lists are joined, but a command is replaced.
-  func overridden(by other: ComposeValue, key: String = "") -> ComposeValue {
-    guard other.tag != "!override" else { return other }
-    switch (content, other.content) {
-    case (.map, .null), (.list, .null): return key.isOne(of: "command entrypoint") ? other : self
-    case (.map, .map(let members)):
-      let result = ComposeValue(content, at: place)
-      for (name, value) in members {
-        result.set(name, value.tag == "!reset" ? nil : peek(name)?.overridden(by: value, key: name) ?? value)
-      }
-      return result
-    case (.list(let own), .list(let more)) where !key.isOne(of: "command entrypoint test"):
-      return ComposeValue(.list(own + more.filter { $0.text.map(texts.contains) != true }), at: place)
-    default: return other
-    }
   }
 }

@@ -1,87 +1,132 @@
 import Base
 
-/// Compose's `${NAME:-default}`, and its files of variables.
+/// Compose's `${NAME:-default}`, and the variables that it reads.
 struct ComposeVariables {
-  var values: [String: String]
+  /// A value that does not come straight from the shell.
+  struct Binding {
+    var text: TracedText
+    /// Whether a variable of the shell went into it.
+    var isFromShell = false
+    /// Whether it comes from a remembered file, also by way of other variables.
+    var isFromMemory = false
+  }
+
+  /// The project's variables: those of the shell, and then those of `.env`.
+  private(set) var values: [String: String]
+  private var bindings: [String: Binding] = [:]
   /// What each reference has become, since the name of a variable can show that it holds a secret.
   private(set) var uses: [(name: String, value: String)] = []
   /// The variables that a service's `environment` names without a value.
   var passed: [(name: String, value: String)] = []
-  /// The variables whose values come from the shell, and from a remembered file, also by way of other variables.
-  private var fromShell: Set<String>
-  private(set) var fromMemory: Set<String> = []
-  /// The variables that the text which is being expanded has read.
-  private var reads: [String] = []
-  /// How the values of the files of variables were made from other variables.
-  private var traces: [TracedText.Source: TracedText] = [:]
+  /// While files of variables are read, a name that the project lacks is looked for in the service's `environment`,
+  /// and then in the lines so far.
+  private var environment = ComposeMembers()
+  private var lines: [String: Binding] = [:]
+  /// The first variables of the shell and of a remembered file that the text which is being expanded has read.
+  private var read: (shell: String?, memory: String?)
+  let budget = ComposeBudget()
   private static let depthMax = 32
 
   /// `values` are those of the shell.
-  init(_ values: [String: String]) {
-    self.values = values
-    fromShell = Set(values.keys)
-  }
+  init(_ values: [String: String]) { self.values = values }
+
+  /// Whether the project's value of this variable comes from a remembered file, also by way of other variables.
+  func isRemembered(_ name: String) -> Bool { bindings[name]?.isFromMemory == true }
 
   /// Sets a variable to a value that is no secret of the shell, and that the cluster has not chosen.
   mutating func define(_ name: String, as value: String) {
-    values[name] = value
-    fromShell.remove(name)
-    fromMemory.remove(name)
+    (values[name], bindings[name]) = (value, Binding(text: TracedText(value)))
   }
+
+  /// Takes back the variables that were added since `former`.
+  mutating func restore(_ former: Self) { (values, bindings) = (former.values, former.bindings) }
 
   /// The value of a variable; nil if it is not set.
-  func traced(_ name: String) -> TracedText? {
-    values[name].map { (traces[.init(name: name, value: $0)] ?? TracedText($0)).named(name) }
+  func traced(_ name: String) -> TracedText? { binding(name)?.text.named(name) }
+
+  private func binding(_ name: String) -> Binding? {
+    if let own = bindings[name] { return own }
+    if let value = values[name] { return Binding(text: TracedText(value), isFromShell: true) }
+    guard let value = environment[name], value.text != nil else { return lines[name] }
+    let isFromShell = value.traced.sources.contains { values[$0.name] != nil && bindings[$0.name]?.isFromShell ?? true }
+    return Binding(text: value.traced, isFromShell: isFromShell, isFromMemory: value.rememberedSource != nil)
   }
 
-  private mutating func lookUp(_ name: String) -> TracedText? {
-    if values[name] != nil { reads.append(name) }
-    return traced(name)
+  private mutating func lookUp(_ name: String, at place: ComposePlace) throws -> TracedText? {
+    guard let found = binding(name) else { return nil }
+    if found.isFromShell { read.shell = read.shell ?? name }
+    if found.isFromMemory { read.memory = read.memory ?? name }
+    try budget.spend(values: 1, bytes: found.text.weight, at: place)
+    return found.text.named(name)
   }
+
+  // MARK: References
+
+  private typealias Bytes = Substring.UTF8View
+  private static let dollar = UInt8(ascii: "$"), opening = UInt8(ascii: "{"), closing = UInt8(ascii: "}")
 
   /// For a word of a Dockerfile. One with a form of reference that Compose lacks stays as it is, for the engine.
   func filling(_ word: String) -> String {
     var (copy, notes) = (self, ComposeNotes())
-    return (try? copy.expand(word[...], at: ComposePlace(file: "", base: ""), &notes).text) ?? word
+    return (try? copy.expand(word[...].utf8, at: ComposePlace(file: "", base: ""), &notes).text) ?? word
   }
 
   mutating func expand(_ value: ComposeValue, _ notes: inout ComposeNotes) throws {
     switch value.content {
     case .null: break
     case .text(let text):
-      reads = []
-      value.traced = try expand(text[...], at: value.place, &notes)
-      value.rememberedSource = reads.first(where: fromMemory.contains)
+      guard text.utf8.contains(Self.dollar) else { return }
+      read = (nil, nil)
+      value.traced = try expand(text[...].utf8, at: value.place, &notes)
+      value.rememberedSource = read.memory
     case .list(let elements): for element in elements { try expand(element, &notes) }
     case .map(let members): for member in members { try expand(member.value, &notes) }
     }
   }
 
-  private mutating func expand(_ text: Substring, at place: ComposePlace, _ notes: inout ComposeNotes) throws
-    -> TracedText
+  /// The name at the beginning, which may be empty.
+  private static func name(in text: Bytes) -> Bytes {
+    let name = text.prefix { $0 == 0x5F || (0x61...0x7A).contains($0 | 0x20) || (0x30...0x39).contains($0) }
+    return name.first ?? 0 <= 0x39 ? name.prefix(0) : name
+  }
+
+  private mutating func expand(_ text: Bytes, at place: ComposePlace, _ notes: inout ComposeNotes, depth: Int = 0)
+    throws -> TracedText
   {
     var result = TracedText()
     var rest = text
-    while let next = rest.popFirst() {
-      if next == "$", rest.first == "{" {
-        var depth = 0
-        let end = rest.firstIndex {
-          depth += $0 == "{" ? 1 : $0 == "}" ? -1 : 0
-          return depth == 0 || depth > Self.depthMax
-        }
-        guard let end, depth == 0 else { throw Self.malformed(at: place) }
-        result.letters += try resolve(rest[..<end].dropFirst(), at: place, &notes).letters
+    while let start = rest.firstIndex(of: Self.dollar) {
+      result.append(String(decoding: rest[..<start], as: UTF8.self))
+      rest = rest[start...].dropFirst()
+      if rest.first == Self.opening {
+        guard depth < Self.depthMax, let end = Self.end(ofReference: rest) else { throw Self.malformed(at: place) }
+        result.append(try resolve(rest[..<end].dropFirst(), at: place, &notes, depth: depth + 1))
         rest = rest[end...].dropFirst()
-      } else if next == "$", let first = rest.first, first.isOfName, !first.isNumber {
-        let name = rest.prefix(while: \.isOfName)
-        result.letters += try resolve(name, at: place, &notes).letters
+      } else if case let name = Self.name(in: rest), !name.isEmpty {
+        result.append(try resolve(name, at: place, &notes, depth: depth + 1))
         rest = rest[name.endIndex...]
       } else {
-        if next == "$", rest.first == "$" { rest.removeFirst() }
-        result.letters.append((next, []))
+        if rest.first == Self.dollar { rest.removeFirst() }
+        result.append("$")
       }
     }
+    result.append(String(decoding: rest, as: UTF8.self))
     return result
+  }
+
+  /// The brace that closes the one at the beginning, or else the last of the line. Compose does not count a brace that
+  /// comes straight after an opening one, which shows in a default such as `{}`.
+  private static func end(ofReference text: Bytes) -> Bytes.Index? {
+    var (depth, isCounted) = (0, true)
+    var last: Bytes.Index?
+    for (index, byte) in zip(text.indices, text) {
+      if byte == 0x0A { break }
+      if byte == closing { last = index }
+      if isCounted { depth += byte == opening ? 1 : byte == closing ? -1 : 0 }
+      if depth == 0 { break }
+      isCounted = !isCounted || byte != opening
+    }
+    return last
   }
 
   private static func malformed(at place: ComposePlace) -> ComposeError {
@@ -89,94 +134,80 @@ struct ComposeVariables {
   }
 
   /// `reference` is what stands between the braces.
-  private mutating func resolve(_ reference: Substring, at place: ComposePlace, _ notes: inout ComposeNotes) throws
-    -> TracedText
+  private mutating func resolve(_ reference: Bytes, at place: ComposePlace, _ notes: inout ComposeNotes, depth: Int)
+    throws -> TracedText
   {
-    let name = String(reference.prefix(while: \.isOfName))
-    guard !name.isEmpty else { throw Self.malformed(at: place) }
-    var rest = reference.dropFirst(name.count)
-    var value = lookUp(name)
-    if rest.first == ":" {
+    let spelling = Self.name(in: reference)
+    guard !spelling.isEmpty else { throw Self.malformed(at: place) }
+    let name = String(decoding: spelling, as: UTF8.self)
+    var rest = reference[spelling.endIndex...]
+    var value = try lookUp(name, at: place)
+    if rest.first == UInt8(ascii: ":") {
       rest.removeFirst()
-      if value?.letters.isEmpty == true { value = nil }
+      guard !rest.isEmpty else { throw Self.malformed(at: place) }
+      if value?.isEmpty == true { value = nil }
     }
-    switch rest.popFirst() {
+    switch rest.popFirst().map(Unicode.Scalar.init) {
     case nil: if value == nil { notes.add("The variable \(name) is not set, so it is empty.", at: place) }
-    case "-": if value == nil { value = try expand(rest, at: place, &notes).named(name, isDefault: true) }
-    case "+": return value == nil ? TracedText() : try expand(rest, at: place, &notes)
-    case "?": if value == nil { throw ComposeError("Set \(name), as in .env. \(rest)".trimmed(), at: place) }
+    case "-": if value == nil { value = try expand(rest, at: place, &notes, depth: depth).named(name, isDefault: true) }
+    case "+": return value == nil ? TracedText() : try expand(rest, at: place, &notes, depth: depth)
+    case "?":
+      guard value == nil else { break }
+      throw ComposeError("Set \(name), as in .env. \(String(decoding: rest, as: UTF8.self))".trimmed(), at: place)
     default: throw Self.malformed(at: place)
     }
+    try budget.spend(values: value == nil ? 1 : 0, bytes: rest.isEmpty ? 0 : value?.weight ?? 0, at: place)
     uses.append((name, value?.text ?? ""))
     return value ?? TracedText()
   }
 
-  /// The lines `NAME=VALUE` of `.env` or an `env_file`. A value may refer to `values` and to earlier lines, but
-  /// that of a file which `isRemembered` may not refer to the shell.
-  mutating func read(
-    _ text: String, in file: ComposePlace, isRaw: Bool, isRemembered: Bool, _ notes: inout ComposeNotes
-  ) throws -> [ComposeValue.Member] {
-    let outer = values
-    defer { values = outer }
-    var members: [ComposeValue.Member] = []
-    var lines = text.trimmingPrefix("\u{FEFF}").split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)[
-      ...]
-    while let line = lines.popFirst()?.drop(while: \.isWhitespace).trimmingPrefix("export ") {
-      if line.isEmpty || line.first == "#" { continue }
-      let place = ComposePlace(file: file.file, base: file.base, line: lines.startIndex)
-      let key = line.prefix { $0 != "=" && $0 != ":" }
-      let name = String(key).trimmed()
-      let rest = line[key.endIndex...].dropFirst()
-      let start = rest.drop(while: \.isWhitespace)
-      reads = []
-      var value = key == line ? lookUp(name) : TracedText(String(rest))
-      if !isRaw, start.first == "\"" || start.first == "'" {
-        value = try expand(Self.unquote(start, &lines, at: place)[...], at: place, &notes)
-      } else if !isRaw, key != line {
-        let end = start.firstRange(of: " #")?.lowerBound ?? start.endIndex
-        value = try expand(String(start[..<end]).trimmed()[...], at: place, &notes)
-      }
-      guard let value else { continue }
-      let shellSource = reads.first(where: fromShell.contains)
-      if isRemembered, let shellSource {
-        throw ComposeError(
-          "This file is only remembered from the last release, so it may not read \(shellSource) from your shell. "
-            + "Put your own file here.", at: place)
-      }
-      if outer[name] == nil {
-        let isFromMemory = isRemembered || reads.contains(where: fromMemory.contains)
-        define(name, as: value.text)
-        traces[.init(name: name, value: value.text)] = value
-        if shellSource != nil { fromShell.insert(name) }
-        if isFromMemory { fromMemory.insert(name) }
-      }
-      members.append((name, ComposeValue(value, at: place)))
-    }
-    return members
+  // MARK: Files of variables
+
+  /// The lines of one file. One that `isRemembered` may not refer to the shell.
+  typealias File = (assignments: [ComposeEnvFile.Assignment], isRemembered: Bool)
+
+  /// Adds the variables of these files to the project's. Those that are already set stay.
+  mutating func add(_ files: [File], _ notes: inout ComposeNotes) throws {
+    defer { lines = [:] }
+    _ = try evaluate(files, &notes)
+    try budget.spend(bytes: lines.isEmpty ? 0 : values.count * ComposeBudget.stepBytes, at: nil)
+    for (name, line) in lines where values[name] == nil { (values[name], bindings[name]) = (line.text.text, line) }
   }
 
-  /// Reads a quoted value, which may go on in further lines. A literal dollar sign is returned as `$$`.
-  private static func unquote(_ start: Substring, _ lines: inout ArraySlice<Substring>, at place: ComposePlace) throws
-    -> String
+  /// The variables that these files give to a service which has this `environment`.
+  mutating func members(of files: [File], beside environment: [ComposeValue.Member], _ notes: inout ComposeNotes)
+    throws -> ComposeMembers
   {
-    let quote = start.first
-    let escapes: [Character: String] =
-      quote == "'" ? ["'": "'"] : ["n": "\n", "r": "\r", "t": "\t", "\\": "\\", "\"": "\"", "$": "$$"]
-    var rest = start.dropFirst()
-    var result = ""
-    while true {
-      while let next = rest.popFirst() {
-        if next == quote { return result }
-        if next == "\\", let escaped = rest.first.flatMap({ escapes[$0] }) {
-          rest.removeFirst()
-          result += escaped
-        } else {
-          result += next == "$" && quote == "'" ? "$$" : String(next)
+    self.environment = ComposeMembers(files.isEmpty ? [] : environment)
+    defer { (self.environment, lines) = (ComposeMembers(), [:]) }
+    return try evaluate(files, &notes)
+  }
+
+  private mutating func evaluate(_ files: [File], _ notes: inout ComposeNotes) throws -> ComposeMembers {
+    var members = ComposeMembers()
+    for (assignments, isRemembered) in files {
+      for (name, given, place) in assignments {
+        read = (nil, nil)
+        try budget.spend(values: 1, at: place)
+        let value: TracedText? =
+          switch given {
+          case .inherited: try lookUp(name, at: place)
+          case .literal(let text): TracedText(text)
+          case .template(let text): try expand(text[...].utf8, at: place, &notes)
+          }
+        guard let value else { continue }
+        if isRemembered, let source = read.shell {
+          throw ComposeError(
+            "This file is only remembered from the last release, so it may not read \(source) from your shell. "
+              + "Put your own file here.", at: place)
         }
+        lines[name] = Binding(
+          text: value, isFromShell: read.shell != nil, isFromMemory: isRemembered || read.memory != nil)
+        let member = ComposeValue(value, at: place)
+        member.isFromEnvFile = true
+        members[name] = member
       }
-      guard let line = lines.popFirst() else { throw ComposeError("Expected a closing quote.", at: place) }
-      rest = line
-      result += "\n"
     }
+    return members
   }
 }

@@ -1,74 +1,139 @@
 import Base
-import CYAML
+import JobFile
 
-/// Reads YAML with libyaml, keeping lines and tags. Aliases and `<<` are resolved, and all scalars stay text.
-@safe struct ComposeYAML {
-  private var document = unsafe yaml_document_t()
+/// Reads YAML as Compose does, keeping lines and the tags for merging. Aliases and `<<` are resolved.
+struct ComposeYAML {
+  private let events: YAMLEvents
   private let file: ComposePlace
-  /// Aliases can multiply a small text, or contain themselves.
-  private var valuesLeft = 100_000
-  private static let depthMax = 64
+  private let budget: ComposeBudget
+  private var anchors: [String: ComposeValue] = [:]
+  /// libyaml compares each directive with all earlier ones.
+  private static let directivesMax = 100
+  private static let standardTag = "tag:yaml.org,2002:"
 
-  static func value(of text: String, in file: ComposePlace) throws -> ComposeValue {
-    let parser = UnsafeMutablePointer<yaml_parser_t>.allocate(capacity: 1)
-    defer { unsafe parser.deallocate() }
-    guard unsafe yaml_parser_initialize(parser) == 1 else { throw ComposeError("Out of memory.", at: file) }
-    defer { unsafe yaml_parser_delete(parser) }
-    var reader = ComposeYAML(file)
-    // The extra byte gives an empty text an address.
-    let isLoaded = unsafe (Array(text.utf8) + [0]).withUnsafeBufferPointer { input in
-      unsafe yaml_parser_set_input_string(parser, input.baseAddress, input.count - 1)
-      return unsafe yaml_parser_load(parser, &reader.document) == 1
-    }
-    guard isLoaded else {
-      let problem = unsafe parser.pointee.problem.map { unsafe String(cString: $0) } ?? "out of memory"
-      throw ComposeError("This is not YAML: \(problem).", at: reader.place(unsafe parser.pointee.problem_mark))
-    }
-    defer { unsafe yaml_document_delete(&reader.document) }
-    return try reader.value(1, depth: 0)
-  }
-
-  private init(_ file: ComposePlace) { self.file = file }
-
-  private func place(_ mark: yaml_mark_t) -> ComposePlace {
-    ComposePlace(file: file.file, base: file.base, line: mark.line + 1)
-  }
-
-  private mutating func value(_ index: Int32, depth: Int) throws -> ComposeValue {
-    let result = ComposeValue(.null, at: file)
-    guard let node = unsafe yaml_document_get_node(&document, index)?.pointee else { return result }
-    result.place = place(unsafe node.start_mark)
-    result.tag = unsafe String(cString: node.tag)
-    valuesLeft -= 1
-    guard valuesLeft > 0, depth < Self.depthMax else { throw result.expected("fewer aliases and levels") }
-    switch unsafe node.type {
-    case YAML_SEQUENCE_NODE:
-      let items = unsafe node.data.sequence.items
-      let indexes = unsafe Array(UnsafeBufferPointer(start: items.start, count: items.top - items.start))
-      result.content = .list(try indexes.map { try value($0, depth: depth + 1) })
-    case YAML_MAPPING_NODE:
-      let stack = unsafe node.data.mapping.pairs
-      let pairs = unsafe Array(UnsafeBufferPointer(start: stack.start, count: stack.top - stack.start))
-      result.content = .map([])
-      for pair in pairs {
-        let key = try value(pair.key, depth: depth + 1)
-        let member = try value(pair.value, depth: depth + 1)
-        member.place = key.place
-        if key.text == "<<" {
-          for (name, merged) in member.elements.flatMap(\.members) where result.peek(name) == nil {
-            result.set(name, merged)
-          }
-        } else {
-          result.set(try key.string(), member)
-        }
+  /// One map for each document of the file.
+  static func documents(in text: String, of file: ComposePlace, _ budget: ComposeBudget) throws -> [ComposeValue] {
+    guard text.utf8.count(where: { $0 == UInt8(ascii: "%") }) <= directivesMax || directives(in: text) <= directivesMax
+    else { throw ComposeError("The file has too many %TAG directives.", at: file) }
+    var text = text
+    while true {
+      var reader = ComposeYAML(events: YAMLEvents(text), file: file, budget: budget)
+      do { return try reader.documents() } catch let fault as YAMLEvents.Fault {
+        guard let respelt = respellingAnchor(in: text, at: fault) else { throw reader.refusal(fault) }
+        text = respelt
+        try budget.spend(bytes: text.utf8.count, at: reader.place(fault.line))
       }
-    default:
-      let scalar = unsafe node.data.scalar
-      let text = unsafe String(decoding: UnsafeBufferPointer(start: scalar.value, count: scalar.length), as: UTF8.self)
-      let isPlain = unsafe scalar.style == YAML_PLAIN_SCALAR_STYLE
-      if isPlain, text.isEmpty || text.isOne(of: "~ null Null NULL") { break }
-      result.content = .text(isPlain && text.isOne(of: "True TRUE False FALSE") ? text.lowercased() : text)
+    }
+  }
+
+  private static func directives(in text: String) -> Int {
+    var last: UInt32 = 0
+    return text.utf8.count {
+      last = last << 8 | UInt32($0)
+      return last == 0x2554_4147  // "%TAG"
+    }
+  }
+
+  /// YAML allows names such as `&my.env`, but libyaml only letters, digits, `-` and `_`. Only its parser can tell an
+  /// anchor from text that looks like one, so the sign at which it has stopped is spelt out. Nil for another fault.
+  private static func respellingAnchor(in text: String, at fault: YAMLEvents.Fault) -> String? {
+    guard fault.context.hasSuffix("an anchor") || fault.context.hasSuffix("an alias") else { return nil }
+    let rest = text.unicodeScalars.dropFirst(fault.offset)
+    guard let sign = rest.first, "./+=~$".unicodeScalars.contains(sign) else { return nil }
+    return String(text.unicodeScalars[..<rest.startIndex]) + "-\(sign.value)-" + String(rest.dropFirst())
+  }
+
+  private func place(_ line: Int) -> ComposePlace { ComposePlace(file: file.file, base: file.base, line: line + 1) }
+
+  private func refusal(_ fault: YAMLEvents.Fault) -> ComposeError {
+    // A stray quote or bracket shows only lines later.
+    let isEarlier = !fault.context.isEmpty && fault.contextLine != fault.line
+    let origin = isEarlier ? ", \(fault.context) from line \(fault.contextLine + 1)" : ""
+    return ComposeError("This is not YAML: \(fault.problem)\(origin).", at: place(fault.line))
+  }
+
+  private mutating func documents() throws -> [ComposeValue] {
+    var result: [ComposeValue] = []
+    while case .document = try events.read().kind {
+      let root = try value(events.read(), depth: 0)
+      guard case .map = root.content else { throw root.expected("keys such as services in each document of the file") }
+      result.append(root)
+      _ = try events.read()
     }
     return result
+  }
+
+  /// Nil at the end of a list or a map.
+  private func nextEntry() throws -> YAMLEvents.Event? {
+    let event = try events.read()
+    return if case .end = event.kind { nil } else { event }
+  }
+
+  private mutating func value(_ event: YAMLEvents.Event, depth: Int) throws -> ComposeValue {
+    let result = ComposeValue(.null, at: place(event.line))
+    try ComposeBudget.admit(depth: depth, at: result.place)
+    try budget.spend(values: 1, at: result.place)
+    if let anchor = event.anchor { anchors[anchor] = nil }
+    switch event.kind {
+    case .alias(let name):
+      guard let original = anchors[name] else {
+        throw ComposeError("This alias has no anchor that ends before it. Put text with * in quotes.", at: result.place)
+      }
+      return try original.clone(budget, for: result.place, depth: depth)
+    case .scalar(let text, let isPlain):
+      try budget.spend(bytes: text.utf8.count, at: result.place)
+      result.content = .text(text)
+      if isPlain, event.tag == nil { try result.resolvePlainScalar() }
+    case .sequence:
+      var elements: [ComposeValue] = []
+      while let next = try nextEntry() {
+        elements.append(try value(next, depth: depth + 1))
+        try ComposeBudget.admit(entries: elements.count, at: result.place)
+      }
+      result.content = .list(elements)
+    case .mapping: result.content = .map(try members(depth: depth + 1))
+    case .document, .end, .endOfText: break
+    }
+    if let tag = event.tag { try apply(tag, to: result) }
+    if let anchor = event.anchor { anchors[anchor] = result }
+    return result
+  }
+
+  private func apply(_ tag: String, to value: ComposeValue) throws {
+    switch (tag, value.content) {
+    case ("!reset", _), ("!override", _): value.tag = tag
+    case (Self.standardTag + "str", .text), (Self.standardTag + "seq", .list), (Self.standardTag + "map", .map): break
+    // A password that begins with `!` would become a tag on an empty text.
+    default: throw ComposeError("Only !reset and !override are tags. Put text with ! in quotes.", at: value.place)
+    }
+  }
+
+  private mutating func members(depth: Int) throws -> [ComposeValue.Member] {
+    var members = ComposeMembers()
+    var lines: [String: Int] = [:]
+    while let event = try nextEntry() {
+      let key = try value(event, depth: depth)
+      guard let name = key.text, key.kind == .text else { throw key.expected("text as a key. Put it in quotes") }
+      if let first = lines.updateValue(key.place.line, forKey: name) {
+        throw ComposeError("\(name) is already a key in line \(first). Join the two, or remove one.", at: key.place)
+      }
+      let member = try value(events.read(), depth: depth)
+      member.place = key.place
+      if case .scalar("<<", isPlain: true) = event.kind {
+        try merge(member, into: &members)
+      } else {
+        members[name] = member
+      }
+      try ComposeBudget.admit(entries: members.all.count, at: key.place)
+    }
+    return members.all
+  }
+
+  private func merge(_ sources: ComposeValue, into members: inout ComposeMembers) throws {
+    let maps = if case .list(let elements) = sources.content { elements } else { [sources] }
+    for map in maps {
+      guard case .map(let entries) = map.content else { throw sources.expected("a map or a list of maps after <<") }
+      for (name, value) in entries where members[name] == nil { members[name] = value }
+    }
   }
 }

@@ -1,0 +1,56 @@
+/// A way in which the reader departs from docker-compose on purpose. docs/reference/files.md is made from this table.
+struct DeliberateDifference: CustomStringConvertible {
+  /// The kind of input, in Markdown.
+  let description: String
+  /// What Compose does with it.
+  let compose: String
+  /// What to write, or else what nomadd does.
+  let remedy: String
+  /// A pattern for our refusal; nil if we read the input otherwise.
+  let refusal: String?
+  let example: SampleProject
+
+  private init(
+    _ description: String, compose: String, _ remedy: String, refusal: String?, service: String = "",
+    _ files: [String: String] = [:]
+  ) {
+    (self.description, self.compose, self.remedy, self.refusal) = (description, compose, remedy, refusal)
+    let main = "volumes: {v: }\nservices:\n  web:\n    image: a\n    \(service)\n"
+    example = SampleProject(files: files.merging(["compose.yaml": main]) { own, _ in own })
+  }
+
+  static let all = [
+    Self(
+      "text after a closing quote in a file of variables, as in `A='k9'x2`", compose: "cuts the value at the quote",
+      "Write a backslash before the inner quote.", refusal: "goes on after its closing quote", [".env": "A='k9'x2\n"]),
+    Self(
+      "a line without a name in a file of variables, as in `=1`", compose: "makes a variable without a name",
+      "Remove the line.", refusal: "Expected NAME=VALUE", [".env": "=1\n"]),
+    Self(
+      "lines of variables that end in a carriage return alone", compose: "reads them as one value",
+      "Save the file with LF or CRLF.", refusal: "carriage return alone", [".env": "A=1\rB=2\r"]),
+    Self(
+      "a command with a shell's operator outside of quotes, as in `a && b`", compose: "drops the rest of the line",
+      "Write `sh -c 'a && b'`.", refusal: "No shell reads this line", service: "command: a && b"),
+    Self(
+      "a date without quotes, as in `VERSION: 2024-05-17`", compose: "passes `2024-05-17 00:00:00 +0000 UTC`",
+      "Put it in quotes.", refusal: "YAML takes this for a date", service: "environment: {A: 2024-05-17}"),
+    Self(
+      "a tag other than `!reset`, `!override` and `!!str`, as in `PASSWORD: !k9x2`", compose: "passes an empty value",
+      "Put the text in quotes.", refusal: "Only !reset and !override", service: "environment:\n      A: !k9x2"),
+    Self(
+      "`!reset` for one variable or label that an earlier file gives in a list", compose: "ignores it",
+      "Write a map in the earlier file.", refusal: "Compose ignores !reset", service: "environment: [A=1]",
+      ["compose.override.yaml": "services: {web: {environment: {A: !reset null}}}"]),
+    Self(
+      "a protocol in capitals, as in `53/UDP`", compose: "reads it", "Write it in lower case.",
+      refusal: "in lower case", service: "ports: [53/UDP]"),
+    Self(
+      "a name without `=` in the last line of an `env_file` that lacks its last line break",
+      compose: "makes a variable without a name", "It is read as in any other line.", refusal: nil,
+      service: "env_file: a.env", ["a.env": "A=1\nA"]),
+    Self(
+      "a volume whose name is one letter, as in `v:/data`", compose: "takes it for a drive of Windows",
+      "It is the volume of that name.", refusal: nil, service: "volumes: ['v:/data']"),
+  ]
+}

@@ -1,0 +1,152 @@
+import Foundation
+import JSON
+import Testing
+
+@testable import Compose
+
+/// Gives projects to the reader and to the real docker-compose. Both must mean the same by each, or both refuse it.
+///
+///     PROJECTS=5000 SEED=1 make test SUITE=Compose FILTER=OracleTests
+@Suite(.enabled("docker-compose comes from conda-forge") { try OracleTests.program.get() != nil })
+struct OracleTests {
+  enum Outcome: Equatable {
+    case equal, bothRefuse
+    /// With the description of the `DeliberateDifference`.
+    case deliberate(String)
+    case wrong(String)
+  }
+
+  private static let root = URL(filePath: #filePath).appending(path: "../../../../..").standardized
+  private static let settings = ProcessInfo.processInfo.environment
+
+  /// Nil if there is no way to install it.
+  private static let program: Result<String?, any Error> = Result {
+    let (status, output) = try run(root.appending(path: "scripts/peer.sh").path, ["docker-compose", "5.5.1"])
+    guard status != 77 else { return nil }
+    try #require(status == 0, "\(output)")
+    return output.split(separator: "\n").last.map(String.init)
+  }
+
+  /// The output is that of errors, unless the program has succeeded.
+  private static func run(_ program: String, _ words: [String], in folder: URL? = nil, _ shell: [String: String]? = nil)
+    throws -> (status: Int32, output: String)
+  {
+    let (process, output, errors) = (Process(), Pipe(), Pipe())
+    (process.executableURL, process.arguments) = (URL(filePath: program), words)
+    (process.standardOutput, process.standardError, process.environment) = (output, errors, shell ?? settings)
+    if let folder { process.currentDirectoryURL = folder }
+    try process.run()
+    let texts = try [output, errors].map { pipe in
+      let bytes = pipe.fileHandleForReading.readDataToEndOfFile()
+      try pipe.fileHandleForReading.close()
+      return String(decoding: bytes, as: UTF8.self)
+    }
+    process.waitUntilExit()
+    return (process.terminationStatus, texts[process.terminationStatus == 0 ? 0 : 1])
+  }
+
+  /// `plant` changes what only the reader sees.
+  private func compare(_ project: SampleProject, plant: (inout SampleProject) -> Void = { _ in }) throws -> Outcome {
+    let top = FileManager.default.temporaryDirectory.resolvingSymlinksInPath().appending(path: UUID().uuidString)
+    let folder = top.appending(path: "app")
+    for (name, text) in project.files {
+      let file = folder.appending(path: name)
+      try FileManager.default.createDirectory(at: file.deletingLastPathComponent(), withIntermediateDirectories: true)
+      try Data(text.utf8).write(to: file)
+    }
+    let program = try #require(try Self.program.get())
+    let (status, output) = try Self.run(program, ["config", "--format", "json"], in: folder, project.environment)
+    try FileManager.default.removeItem(at: top)
+    var seen = project
+    plant(&seen)
+    let host = seen.host(in: folder.path)
+    let ours: ComposeModel
+    do { ours = try ComposeModel(host.project(), on: host) } catch let error as ComposeError {
+      guard error.description.contains(/^[\w.\/-]+:\d+: /) else { return .wrong("No line is named: \(error)") }
+      guard status == 0 else { return .bothRefuse }
+      let known = try DeliberateDifference.all.first { try $0.refusal.map { error.description.contains(try Regex($0)) } == true }
+      return known.map { .deliberate($0.description) } ?? .wrong("Only nomadd refuses: \(error)")
+    }
+    guard status == 0 else { return .wrong("Only Compose refuses: \(output.split(separator: "\n").last ?? "")") }
+    let differences = ours.differences(from: ComposeModel(try JSONValue(parsing: Array(output.utf8))))
+    return differences.isEmpty ? .equal : .wrong(differences.joined(separator: "\n"))
+  }
+
+  @Test func `a drawn project means what it means to Compose, or is refused with its line`() throws {
+    let first = Self.settings["SEED"].flatMap { Int($0) } ?? 1
+    let count = Self.settings["PROJECTS"].flatMap { Int($0) } ?? 300
+    var (equal, refused, deliberate) = (0, 0, 0)
+    for seed in first..<first + count {
+      let project = DrawnProject.project(seed: seed)
+      switch try compare(project) {
+      case .equal: equal += 1
+      case .bothRefuse: refused += 1
+      case .deliberate: deliberate += 1
+      case .wrong(let reason): Issue.record("SEED=\(seed) PROJECTS=1\n\(reason)\(count == 1 ? "\n\(project)" : "")")
+      }
+    }
+    print("Of \(count) projects, \(equal) are equal, \(refused) refused by both, and \(deliberate) by nomadd on purpose.")
+    // Projects that nobody accepts would show nothing.
+    #expect(count < 100 || equal > count / 3 && refused > count / 10)
+  }
+
+  @Test(arguments: DeliberateDifference.all.indices)
+  func `each deliberate difference is one`(row: Int) throws {
+    let difference = DeliberateDifference.all[row]
+    let outcome = try compare(difference.example)
+    if difference.refusal == nil, case .wrong(let reason) = outcome {
+      #expect(!reason.hasPrefix("Only"), "\(difference)")
+    } else {
+      #expect(outcome == .deliberate(difference.description))
+    }
+  }
+
+  @Test(arguments: ["an override is ignored", "a second document is ignored", "single quotes are expanded"])
+  func `a planted misreading is caught within the seeds of every run`(flaw: String) throws {
+    func plant(_ project: inout SampleProject) {
+      for (name, text) in project.files {
+        switch flaw {
+        case "an override is ignored": if name.contains("override") { project.files[name] = nil }
+        case "a second document is ignored": project.files[name] = text.components(separatedBy: "\n---\n")[0]
+        default: if name.hasSuffix(".env") { project.files[name] = text.replacing(/C='(.*)'/) { "C=\"\($0.1)\"" } }
+        }
+      }
+    }
+    let caught = try (1...300).lazy.map(DrawnProject.project).contains { project in
+      var planted = project
+      plant(&planted)
+      guard planted.files != project.files, case .wrong = try compare(project, plant: plant) else { return false }
+      return try compare(project) == .equal
+    }
+    #expect(caught)
+  }
+}
+
+@Suite struct DifferenceTableTests {
+  @Test func `the reference has the table of deliberate differences`() throws {
+    let page = URL(filePath: #filePath).appending(path: "../../../../../docs/reference/files.md").standardized
+    let text = try String(contentsOf: page, encoding: .utf8)
+    let mark = "<!-- The rest is generated by Tests/Languages/Compose/Oracle/OracleTests.swift. Do not edit. -->"
+    func rows(refused: Bool) -> String {
+      DeliberateDifference.all.filter { ($0.refusal != nil) == refused }
+        .map { "| \($0) | \($0.compose) | \($0.remedy) |" }.joined(separator: "\n")
+    }
+    let expected = """
+      \(text.components(separatedBy: mark)[0])\(mark)
+
+      | nomadd refuses | Compose | remedy |
+      |---|---|---|
+      \(rows(refused: true))
+
+      | nomadd reads otherwise | Compose | nomadd |
+      |---|---|---|
+      \(rows(refused: false))
+
+      """
+    if ProcessInfo.processInfo.environment["UPDATE"] != nil {
+      try expected.write(to: page, atomically: true, encoding: .utf8)
+    } else {
+      #expect(text == expected, "Run UPDATE=1 make test SUITE=Compose.")
+    }
+  }
+}
