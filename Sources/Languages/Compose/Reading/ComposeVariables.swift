@@ -16,7 +16,7 @@ struct ComposeVariables {
   private var bindings: [String: Binding] = [:]
   /// What each reference has become, since the name of a variable can show that it holds a secret.
   private(set) var uses: [(name: String, value: String)] = []
-  /// The variables that a service's `environment` names without a value.
+  /// The variables that a service's `environment` names without a value, and those that only choose a text.
   var passed: [(name: String, value: String)] = []
   /// While files of variables are read, a name that the project lacks is looked for in the service's `environment`,
   /// and then in the lines so far.
@@ -150,7 +150,9 @@ struct ComposeVariables {
     switch rest.popFirst().map(Unicode.Scalar.init) {
     case nil: if value == nil { notes.add("The variable \(name) is not set, so it is empty.", at: place) }
     case "-": if value == nil { value = try expand(rest, at: place, &notes, depth: depth).named(name, isDefault: true) }
-    case "+": return value == nil ? TracedText() : try expand(rest, at: place, &notes, depth: depth)
+    case "+":
+      passed.append((name, value?.text ?? ""))
+      return value == nil ? TracedText() : try expand(rest, at: place, &notes, depth: depth)
     case "?":
       guard value == nil else { break }
       throw ComposeError("Set \(name), as in .env. \(String(decoding: rest, as: UTF8.self))".trimmed(), at: place)

@@ -104,6 +104,7 @@ extension ComposeConverter {
     }
     // Nothing in secrets/ can be executed.
     let folder = hasSecrets && !files.contains(where: \.isExecutable) ? "secrets/" : "local/"
+    if folder == "secrets/" { service.secretFileBytes += files.reduce(0) { $0 + $1.text.utf8.count } }
     let place = (folder + target.lastComponent).unlike(service.binds.map { $0.cut(at: ":").head })
     service.binds.append("\(place):\(target)\(isReadOnly ? ":ro" : "")")
     if !hasSecrets, sendFolder(files, from: root, to: place, for: service) { return }

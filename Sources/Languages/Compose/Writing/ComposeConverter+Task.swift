@@ -78,6 +78,8 @@ extension ComposeConverter {
     try task.block("resources") {
       $0.set("cpu", try megahertz(of: service))
       $0.set("memory", reserved)
+      // The folder has 1 MB by default, and a file is written beside its former text.
+      $0.set("secrets", service.secretFileBytes > 256 << 10 ? 2 + service.secretFileBytes >> 19 : nil)
       try writeDevices(of: service, to: &$0)
     }
   }

@@ -29,7 +29,7 @@ struct HiddenText: Equatable {
 /// texts are hidden.
 final class ComposeSecrets {
   typealias Source = TracedText.Source
-  typealias Run = (text: String, sources: [Source])
+  typealias Run = TracedText.Run
 
   /// The bytes of a text that are to be hidden.
   struct Span {

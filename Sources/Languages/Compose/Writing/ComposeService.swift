@@ -19,6 +19,8 @@ final class ComposeService {
   var isStep = false
   /// Whether it is a step that none of those who wait for it requires.
   var mayFail = false
+  /// The size of the files in its `secrets/`.
+  var secretFileBytes = 0
   /// Whether its `env` or `config` reads the job's variable.
   var refersToSecrets = false
   /// By name, the services that it waits for.

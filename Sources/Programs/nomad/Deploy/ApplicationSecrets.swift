@@ -141,10 +141,10 @@ struct ApplicationSecrets {
     guard excess > 0 else { return }
     let reads = versions.map(SecretReferences.items)
     let needed = wanted.union(running).union(versions.firstIndex(where: \.stable).map { reads[$0] } ?? [])
-    let spare = items.filter {
-      origins[$0.key] != nil && !needed.contains($0.key) && $1.utf8.count >= Self.fileBytesMin
+    let files = items.filter { $0.value.utf8.count >= Self.fileBytesMin }.keys
+    let spare = files.filter { origins[$0] != nil && !needed.contains($0) }.map { item in
+      (age: reads.firstIndex { $0.contains(item) } ?? .max, item: item)
     }
-    .keys.map { item in (age: reads.firstIndex { $0.contains(item) } ?? .max, item: item) }
     for (age, item) in spare.sorted(by: >) where excess > 0 {
       // Its origin stays while a version reads it, so that no other value gets its name.
       excess -= item.utf8.count + (items.removeValue(forKey: item)?.utf8.count ?? 0)
