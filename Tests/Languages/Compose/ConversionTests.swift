@@ -36,7 +36,8 @@ struct Converted {
   }
 
   init(service: String, _ others: [String: String] = [:]) throws {
-    try self.init("services:\n  web:\n    image: a\n    \(service)\n", others)
+    let image = service.hasPrefix("image:") ? "" : "image: a"
+    try self.init("services:\n  web:\n    \(image)\n    \(service)\n", others)
   }
 
   var text: String { result.job }

@@ -18,7 +18,8 @@ import Testing
     #expect(counts(two) == [2] && !notes(two).contains("device"))
     let named = try reserving("device_ids: [GPU-a, GPU-b], capabilities: [gpu]")
     #expect(counts(named) == [2] && named.text.contains(#""GPU-a,GPU-b""#))
-    #expect(try notes(reserving("driver: nvidia, device_ids: ['1']")).contains("scheduler chooses"))
+    #expect(
+      try notes(reserving("driver: nvidia, device_ids: ['1'], capabilities: [gpu]")).contains("scheduler chooses"))
   }
 
   @Test(arguments: ["gpus: all", "gpus: [{count: -1}]", "runtime: nvidia\n    gpus: [{driver: nvidia}]"])

@@ -9,18 +9,24 @@ extension ComposeKey {
     var text = value
     for (index, part) in parts.enumerated().reversed() {
       let entry = Self.entries[parts[..<index].dropFirst(2).joined(separator: ".")]
-      let beside = (entry ?? [:]).filter { $0.key != part }
+      let isFile =
+        index == 2 && ["secrets", "configs"].contains(parts[0]) && !["environment", "content"].contains(part)
+      let beside = (entry ?? (isFile ? ["file": "s"] : [:])).filter { $0.key != part }
       text = "{" + (beside.map { "\($0): \($1)" }.sorted() + ["\(part): \(text)"]).joined(separator: ", ") + "}"
       if entry != nil { text = "[\(text)]" }
     }
-    let base = "services: {web: {image: a, healthcheck: {test: a}}}\nvolumes: {v: {}}\n"
+    let named = ["networks": "networks: {web: }\n", "models": "models: {web: {model: a}}\n"]
+    let base =
+      "services: {web: {image: a, healthcheck: {test: a}}}\nvolumes: {v: {}}\n"
+      + (parts.dropFirst(2).first.flatMap { named[$0] } ?? "")
     return (base + "secrets: {s: {file: s}}\nconfigs: {s: {file: s}}", ["compose.override.yaml": text, "s": "text"])
   }
 
   private static let entries = [
-    "ports": ["target": "1"], "volumes": ["source": "v", "target": "/v"], "secrets": ["source": "s"],
+    "ports": ["target": "1"], "volumes": ["type": "volume", "source": "v", "target": "/v"], "secrets": ["source": "s"],
     "configs": ["source": "s"], "env_file": ["path": "s"], "gpus": ["count": "1"],
-    "build.secrets": ["source": "s"], "deploy.resources.reservations.devices": ["driver": "nvidia"],
+    "build.secrets": ["source": "s"],
+    "deploy.resources.reservations.devices": ["driver": "nvidia", "capabilities": "[gpu]"],
   ]
 }
 
@@ -39,7 +45,7 @@ extension ComposeKey {
     // These need a second service, and the options are no keys.
     for key in ComposeKey.all where !key.path.contains("depends_on") && !key.path.hasSuffix("(option)") {
       let named = key.values.flatMap { group, fate in group.split(separator: " ").map { (String($0), fate) } }
-      for (value, fate) in named + (key.fate == .honoured ? [] : [("other", key.fate)]) {
+      for (value, fate) in named + (key.fate == .honoured ? [] : key.otherValue.map { [($0, key.fate)] } ?? []) {
         let (text, isRefused) = outcome(key.sample(value))
         let last = key.path.split(separator: ".").last ?? ""
         let isRight =
@@ -47,7 +53,7 @@ extension ComposeKey {
           case .honoured, .moot: !isRefused && !text.contains("\(last) is left out")
           case .leftOut(let remedy):
             !isRefused && text.contains("\(last) is left out." + (remedy.isEmpty ? "" : " " + remedy))
-          case .differs(let sentence): outcome(key.sample("3")).text.contains(sentence)
+          case .differs(let sentence): text.contains(sentence)
           case .refused(let remedy): isRefused && text.contains(remedy)
           }
         #expect(isRight, "\(key.path): \(value): \(text)")
@@ -62,13 +68,15 @@ extension ComposeKey {
         ComposeKey.all.contains(where: { $0.path.hasPrefix(key.path + ".") && !$0.path.hasPrefix(key.path + ".*") }),
         !key.path.hasSuffix("extends"), !key.path.hasSuffix("env_file"), key.path != "include"
       else { continue }
-      #expect(outcome(key.sample("{mistake: 1}")).text.contains("has no key mistake"), "\(key.path)")
+      #expect(
+        outcome(key.sample(key.takesList ? "[{mistake: 1}]" : "{mistake: 1}")).text.contains("has no key mistake"),
+        "\(key.path)")
     }
   }
 
   @Test(arguments: [
     ("volumes: ['./a:/a:rshared']", "An option in volumes is left out"), ("ports: [1/sctp]", "Only TCP and UDP"),
-    ("depends_on: {web: {condition: soon}}", "Write service_started"), ("platform: a/b", "its own processor"),
+    ("depends_on: {web: {condition: soon}}", "takes service_started"), ("platform: a/b", "its own processor"),
     ("volumes: ['./a:/secrets']", "cannot mount /secrets"), ("tmpfs: /local/", "cannot mount /local"),
     ("volumes: ['./data:/alloc']", "cannot mount /alloc"),
   ])

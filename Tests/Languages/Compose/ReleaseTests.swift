@@ -38,7 +38,7 @@ import Testing
   }
 
   @Test func `a label admits other jobs`() throws {
-    let converted = try Converted("services: {a: {image: a, container_name: b, labels: ['nomadd.allow=x, y/*']}}")
+    let converted = try Converted("services: {a: {image: a, container_name: bb, labels: ['nomadd.allow=x, y/*']}}")
     #expect(converted.tags == ["nomadd.allow=x", "nomadd.allow=y/*"])
     #expect(!converted.text.contains("labels"))
   }
@@ -81,7 +81,8 @@ import Testing
       services:
         web:
           image: a
-          depends_on: {a: {condition: service_completed_successfully}, b: {condition: service_healthy}, c: {}}
+          depends_on: {a: {condition: service_completed_successfully}, b: {condition: service_healthy},
+            c: {condition: service_started}}
         a: {image: a}
         b: {image: a}
         c: {image: a}

@@ -66,6 +66,17 @@ extension ComposeShape {
     }
   }
 
+  static func check(watch entry: ComposeValue) throws {
+    let needed = entry.peek("action")?.text?.hasPrefix("sync") == true ? ["path", "target"] : ["path"]
+    for key in needed where entry.peek(key)?.text ?? "" == "" { throw entry.expected("a \(key) to watch") }
+  }
+
+  static func check(ssh keys: ComposeValue) throws {
+    for (name, key) in keys.members where keys.wasList && key.text == nil && name != "default" {
+      throw key.expected("default or NAME=PATH")
+    }
+  }
+
   /// For a declared secret or config.
   static func require(oneOf sources: String, in value: ComposeValue) throws {
     let given = sources.fields(" ").count { value.peek($0) != nil }

@@ -78,7 +78,8 @@ extension ComposeShape {
   private static let hosts = list(
     single("entries such as NAME=ADDRESS", .text) { $0.dropFirst().contains { $0 == "=" || $0 == ":" } }, .refused
   ).short(.hosts)
-  private static let ulimits = map(whole.or(record(["soft hard": whole], needs: "soft hard")))
+  private static let ulimits = map(limit.or(record(["soft hard": limit], needs: "soft hard")))
+  private static let limit = single("a whole number", .text, .integer) { Int($0) != nil }
   private static let variableFiles = text.or(
     list(
       text.or(record(["path format": text, "required": flag], needs: "path")),
@@ -116,7 +117,7 @@ extension ComposeShape {
       ], needs: "type")
   ).checked { try check(mount: $0) }
   private static let mountedFile = text.or(record(["source target uid gid": text, "mode": mode], needs: "source"))
-  private static let device = text.or(record(["source target permissions": text], needs: "source"))
+  private static let device = text.or(record(["source target permissions": text], needs: "source target"))
   private static let hook = record(
     ["command": command, "user working_dir": text, "privileged": flag, "environment": pairs], needs: "command")
   private static let firstHook = record([
@@ -138,7 +139,8 @@ extension ComposeShape {
   private static let build = text.or(
     record([
       "context dockerfile dockerfile_inline network target isolation": text, "no_cache pull privileged": flag,
-      "args labels ssh additional_contexts": pairs, "entitlements cache_from cache_to platforms": texts, "tags": set,
+      "args labels additional_contexts": pairs, "ssh": pairs.checked { try check(ssh: $0) },
+      "entitlements cache_from cache_to platforms": texts, "tags": set,
       "no_cache_filter": paths, "provenance sbom": single("text, true or false", .text, .flag), "shm_size": size,
       "extra_hosts": hosts, "secrets": list(mountedFile), "ulimits": ulimits,
     ])
@@ -150,7 +152,8 @@ extension ComposeShape {
         [
           "ignore include": paths, "path target": text, "exec": hook, "initial_sync": bareFlag,
           "action": word("rebuild sync restart sync+restart sync+exec"),
-        ], needs: "path action"))
+        ], needs: "path action"
+      ).checked { try check(watch: $0) })
   ])
 
   private static let deploy = record([

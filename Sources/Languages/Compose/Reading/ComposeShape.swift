@@ -125,7 +125,8 @@ struct ComposeShape: Sendable {
     case .map(let members) where keys != nil || !named.isEmpty:
       for (key, member) in members {
         if let shape = self.member(key), !key.isEmpty {
-          try shape.settle(member, name: Self.name(of: key, in: name()), budget)
+          let isShown = member.tracedName.sources.isEmpty
+          try shape.settle(member, name: Self.name(of: isShown ? key : "*", in: name()), budget)
         } else if !key.hasPrefix("x-") {
           // With a mistyped `volumes` or `environment`, the running service would be replaced by one without them.
           let remedy = Spelling.nearest(to: key, among: keys?.keys.sorted() ?? []).map { "Did you mean \($0)?" }

@@ -19,7 +19,8 @@ struct ComposeModel {
   private static let pairs = "environment labels args sysctls annotations additional_contexts options storage_opt"
 
   private mutating func add(_ path: String, _ text: String, keepsZero: Bool = false) {
-    let isCount = path.hasSuffix(".scale") || path.hasSuffix(".replicas")
+    let path = path.replacing(".deploy.replicas", with: ".scale")
+    let isCount = path.hasSuffix(".scale")
     guard keepsZero || isCount || !["", "false", "0", "0.0"].contains(text) else { return }
     // Swift takes texts for equal that Unicode does, so the bytes are compared.
     lines.insert("\(path) = \(text.debugDescription)" + (text.allSatisfy(\.isASCII) ? "" : " \(Array(text.utf8))"))
@@ -96,7 +97,8 @@ struct ComposeModel {
         try add(element, key: "", at: "\(path).\(index)", shape?.entry.first, project, host)
       }
     case _ where Self.takes(shape, "true or"): add(path, "\(value.isTrue)")
-    case (_, .text(let text)) where Self.takes(shape, "a size"): add(path, text == "-1" ? text : "\(try value.byteCount())")
+    case (_, .text(let text)) where Self.takes(shape, "a size"):
+      add(path, text == "-1" ? text : "\(try value.byteCount())")
     case (_, .text(let text)) where Self.takes(shape, "a duration"): add(path, "\(text.secondsOfDuration ?? -1)")
     case (_, .text(let text)) where Self.isNumber(shape): add(path, "\(Float(text) ?? -1)")
     case (_, .text(let text)): add(path, text)
@@ -158,7 +160,7 @@ struct ComposeModel {
   /// Compose prints each dollar sign twice.
   private static func text(_ value: JSONValue?) -> String {
     guard let value, !value.isNull else { return "" }
-    return value.string?.replacing("$$", with: "$") ?? String(decoding: value.bytes, as: UTF8.self)
+    return value.string?.replacing("$$", with: "$") ?? value.text()
   }
 
   private mutating func add(_ value: JSONValue, key: String, at path: String, _ shape: ComposeShape?) {

@@ -85,7 +85,8 @@ struct DrawnProject {
       }
       files[folder + "raw.env"] = "A=\"raw\" # $DOT\n# comment\nSHELL_SET\n"
     }
-    var head = random.chance(0.2) ? pick(["name: shop\n", "name: My.Shop\n", "name: ${DOT:-x}\n", "version: '3'\n"]) : ""
+    var head =
+      random.chance(0.2) ? pick(["name: shop\n", "name: My.Shop\n", "name: ${DOT:-x}\n", "version: '3'\n"]) : ""
     var web = ["image: a"]
     if random.chance(0.25) {
       files["part/base.yaml"] = document(["base": service(["image: base"])])
@@ -148,7 +149,9 @@ struct DrawnProject {
     let keys = (ComposeShape.service.keys ?? [:]).filter { !$0.key.isOne(of: "extends env_file label_file") }
     // Keys with many keys of their own are drawn more often.
     func weight(_ shape: ComposeShape) -> Int {
-      (Array((shape.keys ?? [:]).values) + shape.entry + shape.named).reduce(shape.keys == nil ? 1 : 0) { $0 + weight($1) }
+      (Array((shape.keys ?? [:]).values) + shape.entry + shape.named).reduce(shape.keys == nil ? 1 : 0) {
+        $0 + weight($1)
+      }
     }
     let name = pick(keys.sorted { $0.key < $1.key }.flatMap { Array(repeating: $0.key, count: weight($0.value)) })
     return "\(name): " + value(keys[name] ?? ComposeShape(), isWrong: isWrong)
@@ -162,7 +165,9 @@ struct DrawnProject {
     if let scalar = shape.scalar, !isNested || !isWrong && random.chance(0.3) {
       let fitting = (Self.forms["scalars"] ?? []).filter { text in
         let value = ComposeValue(.text(text), at: ComposePlace(file: "", base: ""))
-        guard text.first != "\"" else { return scalar.kinds.contains(.text) && scalar.accepts(text.filter { $0 != "\"" }) }
+        guard text.first != "\"" else {
+          return scalar.kinds.contains(.text) && scalar.accepts(text.filter { $0 != "\"" })
+        }
         return (try? value.resolvePlainScalar()) != nil && scalar.kinds.contains(value.kind)
           && value.text.map(scalar.accepts) == true
       }
@@ -171,7 +176,8 @@ struct DrawnProject {
     if let entry = shape.entry.first { return "[\(value(entry, isWrong: isWrong))]" }
     if let member = shape.named.first { return "{\(pick(["back", "db"])): \(value(member, isWrong: isWrong))}" }
     let keys = shape.keys ?? [:]
-    let chosen = pick(keys.keys.sorted())
+    // Compose cannot print the path of a key for SSH as JSON.
+    let chosen = pick(keys.keys.sorted().filter { $0 != "ssh" })
     let members = (shape.required + [chosen]).distinct.map {
       "\($0): " + value(keys[$0] ?? ComposeShape(), isWrong: isWrong && $0 == chosen)
     }
@@ -186,7 +192,9 @@ struct DrawnProject {
     /// Puts a key in the place of those that have its name.
     func put(_ line: String) {
       let start = "    " + line.cut(at: ":").head + ":"
-      for index in keys where lines[index].hasPrefix(start) { lines[index] = "    x-\(index)" + lines[index].dropFirst(4) }
+      for index in keys where lines[index].hasPrefix(start) {
+        lines[index] = "    x-\(index)" + lines[index].dropFirst(4)
+      }
       lines.insert("    " + line, at: at)
     }
     switch random.below(12) {

@@ -7,42 +7,13 @@ import Testing
 /// Gives projects to the reader and to the real docker-compose. Both must mean the same by each, or both refuse it.
 ///
 ///     PROJECTS=5000 SEED=1 make test SUITE=Compose FILTER=OracleTests
-@Suite(.enabled("docker-compose comes from conda-forge") { try OracleTests.program.get() != nil })
+@Suite(.enabled("docker-compose comes from conda-forge") { try ComposeProgram.path.get() != nil })
 struct OracleTests {
   enum Outcome: Equatable {
     case equal, bothRefuse
     /// With the description of the `DeliberateDifference`.
     case deliberate(String)
     case wrong(String)
-  }
-
-  private static let root = URL(filePath: #filePath).appending(path: "../../../../..").standardized
-  private static let settings = ProcessInfo.processInfo.environment
-
-  /// Nil if there is no way to install it.
-  private static let program: Result<String?, any Error> = Result {
-    let (status, output) = try run(root.appending(path: "scripts/peer.sh").path, ["docker-compose", "5.5.1"])
-    guard status != 77 else { return nil }
-    try #require(status == 0, "\(output)")
-    return output.split(separator: "\n").last.map(String.init)
-  }
-
-  /// The output is that of errors, unless the program has succeeded.
-  private static func run(_ program: String, _ words: [String], in folder: URL? = nil, _ shell: [String: String]? = nil)
-    throws -> (status: Int32, output: String)
-  {
-    let (process, output, errors) = (Process(), Pipe(), Pipe())
-    (process.executableURL, process.arguments) = (URL(filePath: program), words)
-    (process.standardOutput, process.standardError, process.environment) = (output, errors, shell ?? settings)
-    if let folder { process.currentDirectoryURL = folder }
-    try process.run()
-    let texts = try [output, errors].map { pipe in
-      let bytes = pipe.fileHandleForReading.readDataToEndOfFile()
-      try pipe.fileHandleForReading.close()
-      return String(decoding: bytes, as: UTF8.self)
-    }
-    process.waitUntilExit()
-    return (process.terminationStatus, texts[process.terminationStatus == 0 ? 0 : 1])
   }
 
   /// `plant` changes what only the reader sees.
@@ -54,17 +25,20 @@ struct OracleTests {
       try FileManager.default.createDirectory(at: file.deletingLastPathComponent(), withIntermediateDirectories: true)
       try Data(text.utf8).write(to: file)
     }
-    let program = try #require(try Self.program.get())
-    let (status, output) = try Self.run(program, ["config", "--format", "json"], in: folder, project.environment)
+    let program = try #require(try ComposeProgram.path.get())
+    let (status, output) = try ComposeProgram.run(
+      program, ["config", "--format", "json"], in: folder, project.environment)
     try FileManager.default.removeItem(at: top)
     var seen = project
     plant(&seen)
     let host = seen.host(in: folder.path)
     let ours: ComposeModel
     do { ours = try ComposeModel(host.project(), on: host) } catch let error as ComposeError {
-      guard error.description.contains(/^[\w.\/-]+:\d+: /) else { return .wrong("No line is named: \(error)") }
+      guard error.description.contains(#/^[\w./-]+:\d+: /#) else { return .wrong("No line is named: \(error)") }
       guard status == 0 else { return .bothRefuse }
-      let known = try DeliberateDifference.all.first { try $0.refusal.map { error.description.contains(try Regex($0)) } == true }
+      let known = try DeliberateDifference.all.first {
+        try $0.refusal.map { error.description.contains(try Regex($0)) } == true
+      }
       return known.map { .deliberate($0.description) } ?? .wrong("Only nomadd refuses: \(error)")
     }
     guard status == 0 else { return .wrong("Only Compose refuses: \(output.split(separator: "\n").last ?? "")") }
@@ -73,8 +47,8 @@ struct OracleTests {
   }
 
   @Test func `a drawn project means what it means to Compose, or is refused with its line`() throws {
-    let first = Self.settings["SEED"].flatMap { Int($0) } ?? 1
-    let count = Self.settings["PROJECTS"].flatMap { Int($0) } ?? 300
+    let first = ComposeProgram.settings["SEED"].flatMap { Int($0) } ?? 1
+    let count = ComposeProgram.settings["PROJECTS"].flatMap { Int($0) } ?? 300
     var (equal, refused, deliberate) = (0, 0, 0)
     for seed in first..<first + count {
       let project = DrawnProject.project(seed: seed)
@@ -85,7 +59,8 @@ struct OracleTests {
       case .wrong(let reason): Issue.record("SEED=\(seed) PROJECTS=1\n\(reason)\(count == 1 ? "\n\(project)" : "")")
       }
     }
-    print("Of \(count) projects, \(equal) are equal, \(refused) refused by both, and \(deliberate) by nomadd on purpose.")
+    print(
+      "Of \(count) projects, \(equal) are equal, \(refused) refused by both, and \(deliberate) by nomadd on purpose.")
     // Projects that nobody accepts would show nothing.
     #expect(count < 100 || equal > count / 3 && refused > count / 10)
   }
@@ -146,7 +121,8 @@ struct OracleTests {
     if ProcessInfo.processInfo.environment["UPDATE"] != nil {
       try expected.write(to: page, atomically: true, encoding: .utf8)
     } else {
-      #expect(text == expected, "Run UPDATE=1 make test SUITE=Compose.")
+      let isCurrent = text == expected
+      #expect(isCurrent, "Run UPDATE=1 make test SUITE=Compose.")
     }
   }
 }
