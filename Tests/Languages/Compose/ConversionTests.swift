@@ -29,6 +29,7 @@ struct Converted {
     adjust(&host)
     result = try .convert(["."], name: name, hosts: hosts, on: host)
     var request = JobFileRequest(name: "job", bytes: Array(result.job.utf8), random: RandomSource(seed: 1))
+    request.keepsBytes = true
     request.files = JobFileSystem(
       currentDirectory: "/shop", homeDirectory: "/",
       read: { files[absolute($0)].map { .success($0) } ?? .failure(.missing) }, list: { below(absolute($0)) })
@@ -73,7 +74,10 @@ struct Converted {
   ])
   func `variables are replaced as in Compose`(given: String, expected: String) throws {
     let converted = try Converted(service: "environment: ['X=\(given)']", [".env": "A=a # b\r\nEMPTY=\n"])
-    #expect(converted.task?["Env"]?["X"]?.string == expected)
+    let shown = converted.result.secrets.reduce(converted.task?["Env"]?["X"]?.string) {
+      $0?.replacing("${secret.job.\($1.name)}", with: $1.value)
+    }
+    #expect(shown == expected)
   }
 
   @Test(arguments: [
@@ -100,12 +104,12 @@ struct Converted {
     #expect(converted.result.secrets.prefix(2).map(\.readers) == [["db", "web"], ["web"]])
   }
 
-  @Test func `a generated key is a secret under any name, and a hash or an ID is none`() throws {
+  @Test func `a generated key is a password under any name, and a hash or an ID is none`() throws {
     let key = "test_" + String(repeating: "aB3", count: 8)
     let (commit, id) = (String(repeating: "ab3", count: 13), String(repeating: "aB4", count: 8))
     let file = "PAYMENTS=\(key)\nCOMMIT=\(commit)\nCLIENT_ID=\(id)\nMODE=Production2\n"
     let converted = try Converted("services: {web: {image: a, env_file: .env}}", [".env": file])
-    #expect(converted.result.secrets.map(\.name) == ["PAYMENTS"])
+    #expect(converted.result.secrets.filter(\.isPassword).map(\.name) == ["PAYMENTS"])
   }
 
   @Test func `a mistyped key of a service is refused`() {
@@ -155,10 +159,10 @@ struct Converted {
   }
 
   @Test(arguments: [
-    ("privileged: true", "privileged is left out"), ("deploy: {mode: global}", "deploy.mode is left out"),
-    ("cap_add: [NET_ADMIN]", "NET_ADMIN is left out"), ("volumes: ['/run/a.sock:/a']", "/run/a.sock is left out"),
+    ("cpu_shares: 2", "cpu_shares is left out"), ("deploy: {mode: global}", "deploy.mode is left out"),
+    ("cap_add: [SYS_NICE]", "SYS_NICE is left out"), ("volumes: ['/etc/localtime:/a']", "/etc/localtime is left out"),
     ("ports: ['127.0.0.1:80:80']", "The port on 127.0.0.1"), ("ports: ['[::1]:80:80']", "The port on [::1]"),
-    ("volumes: ['./a.conf:/a.conf']", "a.conf is left out"),
+    ("ports: ['5432:5432']", "The port of a database"),
   ])
   func `what is left out is named with its line`(service: String, note: String) throws {
     let converted = try Converted(service: service)

@@ -1,3 +1,4 @@
+import Compose
 import JSON
 import Testing
 
@@ -30,8 +31,8 @@ import Testing
   }
 
   @Test(arguments: ["capabilities: [tpu]", "driver: cdi, device_ids: [amd.com/gpu=0], capabilities: [gpu]"])
-  func `another device is left out, with a note`(request: String) throws {
-    let converted = try reserving(request)
-    #expect(counts(converted).isEmpty && notes(converted).contains("left out"))
+  func `another device is refused`(request: String) {
+    let error = #expect(throws: ComposeError.self) { try reserving(request) }
+    #expect(error?.description.contains("Only NVIDIA") == true)
   }
 }

@@ -38,7 +38,7 @@ import Testing
       """
     let other = "services: {a: {environment: ['A=a${API_TOKEN}']}}"
     let result = try Converted(yaml, [".env": Self.variables, "more.env": "A=a$INDIRECT", "other.yaml": other]).result
-    #expect(!result.job.contains("q7zq7") && result.secrets.map { $0.value.contains("q7zq7") } == [true])
+    #expect(!result.job.contains("q7zq7") && result.secrets.count { $0.value.contains("q7zq7") } == 1)
   }
 
   @Test func `the text around a secret stays, and a command is split as in Compose`() throws {
@@ -169,7 +169,7 @@ import Testing
       #expect(error is ComposeError)
     }
     #expect(Set(touched) == ["/shop/compose.yaml"])
-    // A folder that is named by its absolute path becomes an empty volume.
+    // A folder that is named by its absolute path is not sent.
     guard !(folder == "/out" && way.contains("@:")) else { return }
     let outside = try convert(archive: nil).outsideFiles
     #expect(!outside.isEmpty && outside.allSatisfy { $0.hasPrefix("/out") })

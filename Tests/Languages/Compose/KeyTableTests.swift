@@ -75,7 +75,8 @@ extension ComposeKey {
   }
 
   @Test(arguments: [
-    ("volumes: ['./a:/a:rshared']", "An option in volumes is left out"), ("ports: [1/sctp]", "Only TCP and UDP"),
+    ("volumes: ['./a:/a:rshared']", "An option in volumes cannot be converted"),
+    ("ports: [1/sctp]", "Only TCP and UDP"),
     ("depends_on: {web: {condition: soon}}", "takes service_started"), ("platform: a/b", "its own processor"),
     ("volumes: ['./a:/secrets']", "cannot mount /secrets"), ("tmpfs: /local/", "cannot mount /local"),
     ("volumes: ['./data:/alloc']", "cannot mount /alloc"),
@@ -123,10 +124,11 @@ extension ComposeKey {
 
       A value is *honoured*, *noted* with its line in the plan, or *refused* before anything changes. *Nothing to do*
       means that it asks for what happens anyway, or concerns only Compose's own command. An honoured key that has no
-      effect in its place is noted too. Any other key is refused, unless it begins with `x-`.
+      effect in its place is noted too. Any other key is refused, unless it begins with `x-`. A key is only noted where
+      leaving it out costs neither data, privacy nor a right result.
 
       `*` stands for a name of yours, and `(option)` for the end of a short form, such as `:ro` or `/udp`. A
-      [secret variable](../guide/compose.md#secrets) is refused in each key that would show it in the job.
+      [password](../guide/compose.md#secrets) is refused in each key that would show it in the job.
 
       ## Variables
 

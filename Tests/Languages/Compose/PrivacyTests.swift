@@ -10,20 +10,23 @@ import Testing
     return ports.filter { $0["HostNetwork"] == "public" }.compactMap { $0["To"]?.integer }
   }
 
-  @Test(arguments: [
-    ("postgres:17", "'5432:5432'", []), ("a", "'15432:5432', '80:80'", [80]), ("a", "6379", []),
-    ("bitnami/postgresql-repmgr", "'1:1'", []), ("rabbitmq:4-management", "'8080:8080'", []),
-    ("mcr.microsoft.com/mssql/server:2022", "'1:1'", []), ("confluentinc/cp-kafka@sha256:1", "'1:1'", []),
-    ("neo4j", "{target: 1, published: '1'}", []), ("a", "'9091-9092:9091-9092'", [9091]),
-    ("postgres:17", "'0.0.0.0:5432:5432'", [5432]), ("redis", "{target: 6379, host_ip: 0.0.0.0}", [6379]),
-    ("mongo-express", "'8081:8081'", [8081]), ("umami:postgresql-latest", "'3000:3000'", [3000]),
-    ("a", "'192.168.1.2:81:81', '[fd00::1]:82:82'", []),
-  ] as [(String, String, [Int64])])
+  @Test(
+    arguments: [
+      ("postgres:17", "'5432:5432'", []), ("a", "'15432:5432', '80:80'", [80]), ("a", "6379", []),
+      ("bitnami/postgresql-repmgr", "'1:1'", []), ("rabbitmq:4-management", "'8080:8080'", []),
+      ("mcr.microsoft.com/mssql/server:2022", "'1:1'", []), ("confluentinc/cp-kafka@sha256:1", "'1:1'", []),
+      ("neo4j", "{target: 1, published: '1'}", []), ("a", "'9091-9092:9091-9092'", [9091]),
+      ("postgres:17", "'0.0.0.0:5432:5432'", [5432]), ("redis", "{target: 6379, host_ip: 0.0.0.0}", [6379]),
+      ("mongo-express", "'8081:8081'", [8081]), ("umami:postgresql-latest", "'3000:3000'", [3000]),
+      ("a", "'192.168.1.2:81:81', '[fd00::1]:82:82'", []),
+    ] as [(String, String, [Int64])])
   func `the port of a store is public only if the file says so`(image: String, ports: String, open: [Int64]) throws {
     #expect(try publicPorts(Converted("services: {db: {image: '\(image)', ports: [\(ports)]}}")) == open)
   }
 
-  @Test(arguments: [("FROM redis AS a\nFROM --platform=b a", []), ("FROM redis AS a\nFROM python", [1])] as [(String, [Int64])])
+  @Test(
+    arguments: [("FROM redis AS a\nFROM --platform=b a", []), ("FROM redis AS a\nFROM python", [1])]
+      as [(String, [Int64])])
   func `a build is a store if its last stage starts from one`(dockerfile: String, open: [Int64]) throws {
     let converted = try Converted("services: {a: {build: ., ports: ['1:1']}}", ["Dockerfile": dockerfile])
     #expect(publicPorts(converted) == open)
@@ -50,7 +53,7 @@ import Testing
 
   @Test(arguments: [
     ("postgres://u:@@db/x", "a,b"), ("u:@@tcp(db:3306)/x", "a/b"), ("u:@@db/x", "a@b"), ("amqp://u:@@mq", "a/b+c"),
-    ("a://h:1,b://u:@@h", "ab"), ("DSN=u:@@unix(/a)/x", "ab"), (#"{"password": "@"}"#, "abcdef"),
+    ("a://h:1,b://u:@@h", "ab"), ("a=u:@@unix(/a)/x", "ab"), (#"{"password": "@"}"#, "abcdef"),
   ])
   func `a password that is written into a text is found`(form: String, password: String) throws {
     let text = form.replacing("@", with: password, maxReplacements: 1)
@@ -100,12 +103,14 @@ import Testing
     let templates: [JSONValue] = converted.task?["Templates"]?.array ?? []
     let values: [JSONValue?] = [converted.task?["Env"]?["A"], converted.task?["Config"]?["args"]?.array?.first]
     let found: [JSONValue?] = templates.map { $0["EmbeddedTmpl"] } + values
+    print("DEBUG", converted.text, templates)
     #expect(found.map { Array(($0?.string ?? "").utf8) } == Array(repeating: Array(text.utf8), count: 5))
     #expect(templates.contains { $0["DestPath"]?.string?.utf8.elementsEqual("local/conf/u\u{308}.txt".utf8) == true })
   }
 
   @Test(arguments: [("a$$${B}", "a", "$b"), ("$${C:-${B}}", "", "${C:-b")])
-  func `a dollar sign before a secret does not spoil the reference`(value: String, lead: String, stored: String) throws {
+  func `a dollar sign before a secret does not spoil the reference`(value: String, lead: String, stored: String) throws
+  {
     let converted = try Converted(service: "environment: {A: '\(value)'}", [".env": "B=b"])
     #expect(converted.task?["Env"]?["A"]?.string?.hasPrefix(lead + "${secret.job.B_PART}") == true)
     #expect(converted.result.secrets.map(\.value) == [stored])
@@ -116,7 +121,8 @@ import Testing
     ("volumes: ['/run/a.sock:/a']", "belongs to the host"), ("volumes: ['./a.conf:/a.conf']", "does not exist"),
     ("volumes: ['./public:/www:ro']", "COPY the folder"), ("volumes: ['./public:/www']", "COPY the folder"),
     ("volumes: ['./public/a.png:/a.png:ro']", "COPY it"), ("ports: ['203.0.113.1:1:1']", "Write 0.0.0.0"),
-    ("ports: ['1-200:1-200']", "at most 128"), ("tmpfs: '/a:exec'", "cannot have exec"), ("stop_grace_period: 2h", "1h"),
+    ("ports: ['1-200:1-200']", "at most 128"), ("tmpfs: '/a:exec'", "cannot have exec"),
+    ("stop_grace_period: 2h", "1h"),
     ("labels: ['traefik.tcp.routers.a.rule=b']", "only HTTP"), ("logging: {driver: none}", "nomad logs"),
   ])
   func `what would run otherwise than the file says is refused with a remedy`(line: String, remedy: String) {

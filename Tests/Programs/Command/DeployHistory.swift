@@ -62,13 +62,14 @@ struct ModelCheckout {
   var ignored: [String: String] = [:]
   /// Besides the Compose file.
   var committed: [String: String] = [:]
+  var shell: [String: String] = [:]
 
   /// In the histories only the owner has a live mode.
   func hasSet(mode: String) -> Bool { key != nil && place == (mode == "dev" ? "colleague" : "owner") }
 
   func workplace(_ design: ApplicationDesign, parsed: ParsedJobs = ParsedJobs()) -> Workplace {
-    var texts = ignored.merging(committed) { $1 }.merging(["compose.yaml": design.yaml]) { $1 }
-    texts[".env"] = key.map { "API_KEY=\($0)\nMODE=\(mode)\n" }
+    var texts = ignored.merging(committed) { $1 }.merging(["compose.yaml": design.yaml]) { own, _ in own }
+    if let key { texts[".env"] = "API_KEY=\(key)\nMODE=\(mode)\n" }
     let files = Dictionary(uniqueKeysWithValues: texts.map { ("/shop/" + $0, Array($1.utf8)) })
     @Sendable func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : "/shop/" + path }
     @Sendable func below(_ path: String) -> [String] {
@@ -81,7 +82,7 @@ struct ModelCheckout {
     let system = JobFileSystem(
       currentDirectory: "/shop", homeDirectory: "/",
       read: { files[absolute($0)].map { .success($0) } ?? .failure(.missing) }, list: { below(absolute($0)) })
-    var workplace = Workplace(host: ComposeHost(directory: "/shop", environment: [:], entry: entry) { files[$0] }) {
+    var workplace = Workplace(host: ComposeHost(directory: "/shop", environment: shell, entry: entry) { files[$0] }) {
       let job = try parsed.jobs[ignored]?[$0] ?? system.parse(converted: $0)
       parsed.jobs[ignored, default: [:]][$0] = job
       return job
@@ -142,14 +143,16 @@ struct ModelCluster {
   }
 
   private var tasks: [TaskView] { versions.first?.job.taskGroups.flatMap(\.tasks) ?? [] }
-  var mode: String { tasks.compactMap { $0.env["MODE"]?.string }.first ?? "" }
+  var mode: String { value(of: "MODE") ?? "" }
   /// The text of `settings.yml`, if it is mounted.
   var settings: String? { tasks.flatMap(\.templateTexts).first { $0.hasPrefix("a: ") } }
 
+  var key: String? { value(of: "API_KEY") }
+
   /// The value that the front service gets.
-  var key: String? {
-    let reference = tasks.compactMap { $0.env["API_KEY"]?.string }.first
-    return reference.flatMap { secrets[String($0.dropFirst("${secret.job.".count).dropLast())] }
+  private func value(of variable: String) -> String? {
+    let (start, text) = ("${secret.job.", tasks.compactMap { $0.env[variable]?.string }.first)
+    return text.flatMap { $0.hasPrefix(start) ? secrets[String($0.dropFirst(start.count).dropLast())] : $0 }
   }
 }
 
@@ -203,6 +206,11 @@ struct DeployHistory {
     default: break
     }
     events.append("\(checkout) deploys with \(hosts ?? []):\n\(design.yaml)")
+    // A mounted file must be in the checkout, or in the running version.
+    if design.yaml.contains("settings.yml"), checkout.ignored["settings.yml"] == nil, cluster.settings == nil {
+      design = cluster.versions[0].design
+      return events.append("lacks settings.yml")
+    }
     let plan = try cluster.plan(design, from: checkout, hosts: hosts)
     var shuffled = design
     shuffled.services.reverse()

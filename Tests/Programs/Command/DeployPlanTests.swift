@@ -110,9 +110,9 @@ import Testing
   @Test func `the record stays within a variable, however large the files of earlier releases are`() throws {
     var (cluster, laptop) = (try cluster(design([])), owner)
     for number in 1...4 {
-      laptop.mode = "\(number)\n#" + String(repeating: "x", count: 20_000)
+      laptop.mode = "\(number)\n#" + (0..<400).map { ApplicationSecrets.hash("\(number) \($0)") }.joined()
       cluster.apply(try cluster.plan(design([]), from: laptop), of: design([]))
-      #expect(cluster.record.values.reduce(0) { $0 + $1.utf8.count } < 64_000)
+      #expect(cluster.record.values.reduce(0) { $0 + $1.utf8.count } <= 64 << 10)
     }
     cluster.add(cluster.versions[1])
     #expect(try !cluster.plan(design([]), from: ModelCheckout(place: "clone")).isChanged)
@@ -127,6 +127,7 @@ import Testing
     cluster.record = cluster.record.filter { item in
       !["source:", "owners:", "origin", "inputs"].contains { item.key.hasPrefix($0) }
     }
+    cluster.record["file:.env"] = "API_KEY=first-key\nMODE=live\n"
     // This is what a revert after a wrong -host has left.
     cluster.record["hosts"] = "wrong.test"
     let plan = try cluster.plan(both, from: ModelCheckout(place: "clone"))

@@ -51,15 +51,20 @@ import Testing
     #expect(try plan(files, on: cluster).losses.map(\.name) == ["DEBUG"])
   }
 
-  @Test(arguments: [(4, "volumes: ['./a.sql:/a.sql:ro']"), (100, "volumes: ['./a.sql:/a.sql:ro']"), (30, "secrets: [a]")])
+  @Test(arguments: [
+    (4, "volumes: ['./a.sql:/a.sql:ro']"), (100, "volumes: ['./a.sql:/a.sql:ro']"), (30, "secrets: [a]"),
+  ])
   func `a file with a password can be edited for ever`(kilobytes: Int, mount: String) throws {
-    let yaml = "secrets: {a: {file: a.sql}}\nservices: {web: {image: a, environment: {PW: s3cret-word}, \(mount)}}"
+    let declared = mount.hasPrefix("secrets") ? "secrets: {a: {file: a.sql}}\n" : ""
+    let yaml = declared + "services: {web: {image: a, environment: {PW: s3cret-word}, \(mount)}}"
     var cluster = ModelCluster()
     for number in 0..<8 {
       let text = "s3cret-word\n" + String(repeating: "\(number)", count: kilobytes << 10)
       let plan = try deploy(["compose.yaml": yaml, "a.sql": text], on: &cluster)
       #expect(plan.isChanged && plan.losses.isEmpty && !plan.job.json.text().contains("s3cret-word"))
-      #expect(cluster.versions.prefix(2).flatMap { SecretReferences.items(of: $0.job) }.allSatisfy(cluster.secrets.keys.contains))
+      #expect(
+        cluster.versions.prefix(2).flatMap { SecretReferences.items(of: $0.job) }.allSatisfy(
+          cluster.secrets.keys.contains))
       #expect(plan.changes.contains { $0.text.contains("cannot be rolled back") } == (kilobytes == 30 && number > 1))
     }
     #expect(try !plan(["compose.yaml": yaml], on: cluster).isChanged)
@@ -105,7 +110,9 @@ import Testing
   }
 
   @Test func `the plan says which ports open and close`() throws {
-    func files(_ port: String) -> [String: String] { ["compose.yaml": "services: {db: {image: a, ports: ['\(port)']}}"] }
+    func files(_ port: String) -> [String: String] {
+      ["compose.yaml": "services: {db: {image: a, ports: ['\(port)']}}"]
+    }
     var cluster = ModelCluster()
     try deploy(files("0.0.0.0:5432:5432"), on: &cluster)
     #expect(try deploy(files("5432:5432"), on: &cluster).changes.contains(.init("port", "db:5432", "no longer public")))
@@ -136,7 +143,9 @@ import Testing
 
   @Test func `a mask hides a secret in the forms that programs print`() {
     let mask = SecretMask(values: ["a b/c", "pg://u:hunter2@db", "1", "act", "reda", "{\nkey = a-long-line\n}"])
-    #expect(mask.applied(to: "a b/c a%20b%2Fc hunter2 1 { key = a-long-line") == "* * * 1 { *".replacing("*", with: "[redacted]"))
+    #expect(
+      mask.applied(to: "a b/c a%20b%2Fc hunter2 1 { key = a-long-line")
+        == "* * * 1 { *".replacing("*", with: "[redacted]"))
   }
 
   @Test(arguments: [("always", false), ("never", true)])

@@ -40,12 +40,12 @@ import Testing
   {
     var reverted = release("b", after: release("a", after: ApplicationSecrets()))
     reverted.running = ["KEY"]
-    reverted.choose("KEY", value: "b", isRemembered: !hasFile)
+    reverted.choose("KEY", value: "b", isRemembered: { _ in !hasFile })
     #expect(reverted.chosen == ["KEY": hasFile ? "KEY__2" : "KEY"])
   }
 
   @Test func `a job file reads the generations that the running job reads`() {
-    let template = ComposeConversion.template(reading: "KEY", at: "nomad/jobs/shop")
+    let template = SecretTemplate.reading("KEY", at: "nomad/jobs/shop")
     let task: JSONValue = [
       "Secrets": [["Name": "job"]], "Env": ["A": "x${secret.job.KEY}y"], "Config": ["args": ["{{ .KEY }}"]],
       "Templates": [["EmbeddedTmpl": .string(template)]],

@@ -36,7 +36,10 @@ import Testing
         "file:key": "remembered-key",
       ], service: "env_file: '${STAGE}.env', secrets: [key], volumes: ['${DATA}:/data']",
       top: "secrets: {key: {file: key}}")
-    #expect(folder.deploy("-dry-run") == 0, "\(folder.agent.errors)")
+    let respond = folder.agent.respond
+    let volumes = HTTPResponse(status: 200, headers: [], body: Array(#"[{"Name":"default--shop-absent-data"}]"#.utf8))
+    folder.agent.respond = { $0.target.hasPrefix("/v1/volumes") ? volumes : respond($0) }
+    #expect(folder.deploy("-detach") == 0, "\(folder.agent.errors)")
     #expect(folder.sent.contains("hello-world") && folder.sent.contains("shop-absent-data"))
     #expect(folder.agent.output.contains("key is not here") && folder.agent.output.contains(".env is not here"))
   }
@@ -88,9 +91,7 @@ import Testing
 
   @Test func `a remembered value is never an expression of the job`() throws {
     // The first character joins the dollar sign.
-    let folder = try folder(
-      record: ["file:.env": "X='\u{600}${upper(\"text\")}\n'"], service: "configs: [a]",
-      top: "configs: {a: {content: '${X}'}}")
+    let folder = try folder(record: ["file:.env": "X='\u{600}${upper(\"text\")}\n'"], service: "user: '${X}'")
     #expect(folder.deploy("-dry-run") == 0 && folder.sent.contains("upper(") && !folder.sent.contains("TEXT"))
   }
 }

@@ -75,7 +75,7 @@ extension SettingBlock {
       "The most that those logs take on this node; `\"0\"` keeps none. The job with the most gives way first."),
     Setting(
       "max_kill_timeout", .durationShownAsText.zeroMeansDefault, \.client.rules.killTimeoutMax,
-      "Caps every `kill_timeout`."),
+      "Caps every `kill_timeout`. Unless it is set, a Compose service may take an hour."),
     Setting(
       "max_running_checks", .integer.defaulting(at: 0), \.client.rules.runningChecksMax,
       "Checks of one job that run at the same time; further ones wait. Each holds a connection or a process."),

@@ -65,14 +65,14 @@ extension ComposeKey {
     rows("volumes.*.name", remark: "A note says that the volume is the application's own."),
     rows(
       "volumes.*.external", .refused("Remove it. The volume is the application's own, and a new one starts empty."),
-      ["false": .moot]),
+      ["false": .moot], inner: "name"),
     rows("volumes.*.driver", .refused("Remove it, for a directory on one host."), ["local": .moot]),
     rows("volumes.*.driver_opts", .refused("Remove it, for a directory on one host.")),
     rows("secrets.*.file secrets.*.environment configs.*.file configs.*.environment", secrecy: .local),
     rows("configs.*.content", secrecy: .kept),
     rows("secrets.*.external configs.*.external", remark: "Whatever uses it is refused until it has a file."),
     rows("secrets.*.name configs.*.name", .moot),
-    rows("networks.*.external.name volumes.*.external.name secrets.*.external.name configs.*.external.name", .moot),
+    rows("networks.*.external.name secrets.*.external.name configs.*.external.name", .moot),
     rows("secrets.*.labels configs.*.labels secrets.*.driver secrets.*.driver_opts", omitted),
     rows("secrets.*.template_driver configs.*.template_driver", .refused("Give it the finished text.")))
 

@@ -174,7 +174,9 @@ final class ComposeSecrets {
       text += run.text.utf8
       let given = run.sources.first { !$0.isDefault && $0.name != "COMPOSE_PROJECT_NAME" }
       guard let source = run.sources.first(where: isPassword) ?? line ?? given else { continue }
-      if let last = found.last, last.source == source, last.range.upperBound == start {
+      if let last = found.last, last.source == source, last.range.upperBound == start,
+        last.range.count < source.value.utf8.count
+      {
         found[found.count - 1].range = last.range.lowerBound..<text.count
       } else {
         found.append((source, start..<text.count))

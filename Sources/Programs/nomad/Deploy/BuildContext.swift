@@ -26,7 +26,7 @@ struct BuildContext {
     let lists = try names.map { IgnoreList(fileExists($0) ? try savedText(readFile($0), of: $0) : "") }
     let secrets = secretFiles.filter(fileExists).map(LocalSystem.resolve).compactMap(inside)
     withheld = Set(secrets).sorted().filter { path in
-      !lists.contains { $0.asks(for: path) } && !lists.allSatisfy { $0.ignoresAll(at: path) }
+      !lists.contains { $0.asks(for: path) } && !Self.isIgnored(path, in: folder, by: lists)
     }
     essentials = (recipes + names).flatMap { [$0, LocalSystem.resolve($0)] }.compactMap(inside)
     (self.folder, self.lists) = (folder, lists)
@@ -37,19 +37,30 @@ struct BuildContext {
     path.hasPrefix(folder + "/") ? String(path.dropFirst(folder.count + 1)) : nil
   }
 
+  /// Whether every engine would leave out the path, with all below it.
+  private static func isIgnored(_ path: String, in folder: String, by lists: [IgnoreList]) -> Bool {
+    let hasContent = isFolder(folder + "/" + path)
+    return lists.allSatisfy { hasContent ? $0.ignoresAll(at: path) : $0.ignores(path) }
+  }
+
+  /// A link is none, since the engine does not follow it.
+  private static func isFolder(_ path: String) -> Bool {
+    var status = stat()
+    return unsafe lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
+  }
+
   /// The paths that a copy has, each folder before its content. What every engine would ignore is left out, since it
   /// may be large or unreadable.
   func entries() -> [String] {
     var found: [String] = []
     var pending = listDirectory(folder).map(\.normalizedPath)
     while let path = pending.popLast() {
-      var status = stat()
-      let isFolder = unsafe lstat(folder + "/" + path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
       let isEssential = essentials.contains { $0 == path || $0.hasPrefix(path + "/") }
-      let isIgnored = lists.allSatisfy { isFolder ? $0.ignoresAll(at: path) : $0.ignores(path) }
-      guard !withheld.contains(path), isEssential || !isIgnored else { continue }
+      guard !withheld.contains(path), isEssential || !Self.isIgnored(path, in: folder, by: lists) else { continue }
       found.append(path)
-      if isFolder { pending += listDirectory(folder + "/" + path).map { path + "/" + $0.normalizedPath } }
+      if Self.isFolder(folder + "/" + path) {
+        pending += listDirectory(folder + "/" + path).map { path + "/" + $0.normalizedPath }
+      }
     }
     return found
   }
