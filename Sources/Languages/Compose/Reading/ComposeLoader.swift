@@ -269,7 +269,8 @@ struct ComposeLoader {
     try addVariables(from: entry["env_file"]?.elements.map(path) ?? usualVariables(in: folder), for: entry)
     let result = try load(files, base: folder, for: entry, depth: depth + 1)
     for (_, service) in result.peek("services")?.members ?? [] {
-      guard let environment = service.peek("environment") else { continue }
+      // In a map, a name without a value is left to the variables of the including file.
+      guard let environment = service.peek("environment"), environment.wasList else { continue }
       environment.content = .map(
         environment.members.map { name, value in
           let isOwn = outer.variables.values[name] == nil && variables.values[name] != nil

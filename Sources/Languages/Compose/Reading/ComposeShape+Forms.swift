@@ -60,6 +60,7 @@ extension ComposeShape {
   /// For a key at which Compose does not take text for the value that it spells.
   static let bareFlag = single("true or false, without quotes", .flag)
   static let bareNumber = single("a number, without quotes", .integer, .fraction)
+  static let bareCount = single("a whole number from 0 on, without quotes", .integer) { Int($0) ?? -1 >= 0 }
   static let whole = single("a whole number", .text, .integer, .fraction) { Int($0) != nil }
   static let count = single("a whole number from 0 on", .text, .integer, .fraction) { Int($0) ?? -1 >= 0 }
   static let number = single("a number", .text, .integer, .fraction) { Double($0)?.isFinite == true }

@@ -51,7 +51,8 @@ extension ComposeShape {
     "device_cgroup_rules external_links security_opt volumes_from": distinctTexts,
     "tmpfs": text.or(set).short(.entry).checked { try check(tmpfs: $0) }, "label_file": text.or(texts).short(.entry),
     "expose": list(single("a port", .text, .integer), .replace { $0.text ?? "" }),
-    "group_add": list(textOrNumber, .refused), "extra_hosts": hosts, "ulimits": ulimits,
+    "group_add": list(single("a name or a number", .text, .integer), .refused), "extra_hosts": hosts,
+    "ulimits": ulimits(single("a whole number", .text, .integer) { Int($0) != nil }),
     "container_name": single("a name of two or more letters or digits", .text) { name in
       zip(name, name.dropFirst()).contains { $0.isAlphanumeric && ($1.isOfName || $1 == "." || $1 == "-") }
     },
@@ -78,8 +79,6 @@ extension ComposeShape {
   private static let hosts = list(
     single("entries such as NAME=ADDRESS", .text) { $0.dropFirst().contains { $0 == "=" || $0 == ":" } }, .refused
   ).short(.hosts)
-  private static let ulimits = map(limit.or(record(["soft hard": limit], needs: "soft hard")))
-  private static let limit = single("a whole number", .text, .integer) { Int($0) != nil }
   private static let variableFiles = text.or(
     list(
       text.or(record(["path format": text, "required": flag], needs: "path")),
@@ -93,7 +92,7 @@ extension ComposeShape {
   private static let dependency = record(
     [
       "condition": word("service_started service_healthy service_completed_successfully"), "restart": flag,
-      "required": bareFlag,
+      "required": flag,
     ], needs: "condition")
   private static let attachment = record([
     "aliases link_local_ips": set, "interface_name ipv4_address ipv6_address mac_address": text,
@@ -125,8 +124,10 @@ extension ComposeShape {
   ])
   private static let blockDevices = record([
     "device_read_bps device_read_iops device_write_bps device_write_iops": list(record(["path": text, "rate": size])),
-    "weight": count, "weight_device": list(record(["path": text, "weight": count])),
+    "weight": bareCount, "weight_device": list(record(["path": text, "weight": bareCount])),
   ])
+
+  private static func ulimits(_ limit: Self) -> Self { map(limit.or(record(["soft hard": limit], needs: "soft hard"))) }
 
   /// A request for graphics cards or other devices.
   private static func request(needs required: String) -> Self {
@@ -139,10 +140,12 @@ extension ComposeShape {
   private static let build = text.or(
     record([
       "context dockerfile dockerfile_inline network target isolation": text, "no_cache pull privileged": flag,
-      "args labels additional_contexts": pairs, "ssh": pairs.checked { try check(ssh: $0) },
+      "args labels": pairs, "additional_contexts": pairs.checked { try check(contexts: $0) },
+      "ssh": pairs.checked { try check(ssh: $0) },
       "entitlements cache_from cache_to platforms": texts, "tags": set,
       "no_cache_filter": paths, "provenance sbom": single("text, true or false", .text, .flag), "shm_size": size,
-      "extra_hosts": hosts, "secrets": list(mountedFile), "ulimits": ulimits,
+      "extra_hosts": hosts, "secrets": list(mountedFile),
+      "ulimits": ulimits(single("a whole number, without quotes", .integer)),
     ])
   ).short(.key("context"))
 

@@ -175,6 +175,8 @@ struct ComposeShape: Sendable {
     let remedy =
       switch value.content {
       case .null: " Give it a value, or remove it."
+      case .text where value.kind == .fraction && scalar?.kinds.contains(.integer) == true:
+        " Write it without a fraction."
       case .text where value.kind == .date: " YAML takes this for a date, so put it in quotes."
       case .text(let text) where scalar?.kinds.contains(.text) == true && scalar?.accepts(text) == true:
         " Put the value in quotes."

@@ -111,6 +111,7 @@ struct ComposeYAML {
   private mutating func members(depth: Int) throws -> [ComposeValue.Member] {
     var members = ComposeMembers()
     var lines: [String: Int] = [:]
+    var inherited: Set<String> = []
     while let event = try nextEntry() {
       let key = try value(event, depth: depth)
       guard let name = key.text, key.kind == .text else { throw key.expected("text as a key. Put it in quotes") }
@@ -120,20 +121,25 @@ struct ComposeYAML {
       let member = try value(events.read(), depth: depth)
       member.place = key.place
       if case .scalar("<<", isPlain: true) = event.kind {
-        try merge(member, into: &members)
+        inherited = try merge(member, into: &members)
       } else {
         members[name] = member
       }
       try ComposeBudget.admit(entries: members.all.count, at: key.place)
     }
+    for (name, value) in members.all where value.isReset && inherited.contains(name) && lines[name] != nil {
+      throw ComposeError("Compose ignores !reset for \(name), which << gives too. Write !override.", at: value.place)
+    }
     return members.all
   }
 
-  private func merge(_ sources: ComposeValue, into members: inout ComposeMembers) throws {
+  /// Returns the names that the sources have.
+  private func merge(_ sources: ComposeValue, into members: inout ComposeMembers) throws -> Set<String> {
     let maps = if case .list(let elements) = sources.content { elements } else { [sources] }
     for map in maps {
       guard case .map(let entries) = map.content else { throw sources.expected("a map or a list of maps after <<") }
       for (name, value) in entries where members[name] == nil { members[name] = value }
     }
+    return Set(maps.flatMap(\.members).map(\.name))
   }
 }

@@ -13,7 +13,7 @@ struct ComposeModel {
   /// The job makes no use of these keys, so only whether their values are accepted is compared.
   private static let uncompared = """
     blkio_config credential_spec develop devices env_file label_file logging models post_start pre_start pre_stop
-    provider ssh generic_resources
+    provider pull_refresh_after ssh generic_resources
     """
   /// Below these, a value may be empty.
   private static let pairs = "environment labels args sysctls annotations additional_contexts options storage_opt"

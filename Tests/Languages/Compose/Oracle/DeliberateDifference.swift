@@ -8,13 +8,17 @@ struct DeliberateDifference: CustomStringConvertible {
   let remedy: String
   /// A pattern for our refusal; nil if we read the input otherwise.
   let refusal: String?
+  /// A pattern for Compose's refusal, if we accept what it does not.
+  let objection: String?
   let example: SampleProject
 
   private init(
-    _ description: String, compose: String, _ remedy: String, refusal: String?, service: String = "",
+    _ description: String, compose: String, _ remedy: String, refusal: String?, objection: String? = nil,
+    service: String = "",
     _ files: [String: String] = [:]
   ) {
     (self.description, self.compose, self.remedy, self.refusal) = (description, compose, remedy, refusal)
+    self.objection = objection
     let main = "volumes: {v: }\nservices:\n  web:\n    image: a\n    \(service)\n"
     example = SampleProject(files: files.merging(["compose.yaml": main]) { own, _ in own })
   }
@@ -40,8 +44,17 @@ struct DeliberateDifference: CustomStringConvertible {
       "Put the text in quotes.", refusal: "Only !reset and !override", service: "environment:\n      A: !k9x2"),
     Self(
       "`!reset` for one variable or label that an earlier file gives in a list", compose: "ignores it",
-      "Write a map in the earlier file.", refusal: "Compose ignores !reset", service: "environment: [A=1]",
+      "Write a map in the earlier file.", refusal: "gives in a list", service: "environment: [A=1]",
       ["compose.override.yaml": "services: {web: {environment: {A: !reset null}}}"]),
+    Self(
+      "`!reset` for a key that `<<` gives too", compose: "keeps the value of the anchor", "Write `!override`.",
+      refusal: "which << gives too", service: "<<: {tty: true}\n    tty: !reset null"),
+    Self(
+      "a fraction or a negative number as a count or a size", compose: "rounds it, or ignores it",
+      "Write a whole number.", refusal: "without a fraction|from 0 on|permissions such as", service: "mem_limit: 1.5"),
+    Self(
+      "an unknown key in an entry of `gpus`", compose: "ignores it", "Remove it.", refusal: "gpus has no key",
+      service: "gpus: [{cont: 1}]"),
     Self(
       "a protocol in capitals, as in `53/UDP`", compose: "reads it", "Write it in lower case.",
       refusal: "in lower case", service: "ports: [53/UDP]"),
@@ -52,5 +65,9 @@ struct DeliberateDifference: CustomStringConvertible {
     Self(
       "a volume whose name is one letter, as in `v:/data`", compose: "takes it for a drive of Windows",
       "It is the volume of that name.", refusal: nil, service: "volumes: ['v:/data']"),
+    Self(
+      "`gpus: all` in two files that are merged", compose: "refuses it", "It counts once.", refusal: nil,
+      objection: #"cannot override services\.\w+\.gpus"#, service: "gpus: all",
+      ["compose.override.yaml": "services: {web: {gpus: all}}"]),
   ]
 }

@@ -29,6 +29,7 @@ struct OracleTests {
     let (status, output) = try ComposeProgram.run(
       program, ["config", "--format", "json"], in: folder, project.environment)
     try FileManager.default.removeItem(at: top)
+    guard status <= 1 else { return .wrong("Compose has ended with status \(status).") }
     var seen = project
     plant(&seen)
     let host = seen.host(in: folder.path)
@@ -36,14 +37,23 @@ struct OracleTests {
     do { ours = try ComposeModel(host.project(), on: host) } catch let error as ComposeError {
       guard error.description.contains(#/^[\w./-]+:\d+: /#) else { return .wrong("No line is named: \(error)") }
       guard status == 0 else { return .bothRefuse }
-      let known = try DeliberateDifference.all.first {
-        try $0.refusal.map { error.description.contains(try Regex($0)) } == true
-      }
-      return known.map { .deliberate($0.description) } ?? .wrong("Only nomadd refuses: \(error)")
+      return try outcome(of: error.description, by: \.refusal, or: "Only nomadd refuses")
     }
-    guard status == 0 else { return .wrong("Only Compose refuses: \(output.split(separator: "\n").last ?? "")") }
+    guard status == 0 else { return try outcome(of: output, by: \.objection, or: "Only Compose refuses") }
     let differences = ours.differences(from: ComposeModel(try JSONValue(parsing: Array(output.utf8))))
     return differences.isEmpty ? .equal : .wrong(differences.joined(separator: "\n"))
+  }
+
+  /// For a refusal by one side.
+  private func outcome(of message: String, by pattern: (DeliberateDifference) -> String?, or fault: String) throws
+    -> Outcome
+  {
+    for difference in DeliberateDifference.all {
+      if let text = pattern(difference), message.contains(try Regex(text)) {
+        return .deliberate(difference.description)
+      }
+    }
+    return .wrong("\(fault): \(message.split(separator: "\n").last ?? "")")
   }
 
   @Test func `a drawn project means what it means to Compose, or is refused with its line`() throws {
@@ -60,7 +70,7 @@ struct OracleTests {
       }
     }
     print(
-      "Of \(count) projects, \(equal) are equal, \(refused) refused by both, and \(deliberate) by nomadd on purpose.")
+      "Of \(count) projects, \(equal) are equal, \(refused) refused by both, and \(deliberate) differ on purpose.")
     // Projects that nobody accepts would show nothing.
     #expect(count < 100 || equal > count / 3 && refused > count / 10)
   }
@@ -69,7 +79,7 @@ struct OracleTests {
   func `each deliberate difference is one`(row: Int) throws {
     let difference = DeliberateDifference.all[row]
     let outcome = try compare(difference.example)
-    if difference.refusal == nil, case .wrong(let reason) = outcome {
+    if difference.refusal ?? difference.objection == nil, case .wrong(let reason) = outcome {
       #expect(!reason.hasPrefix("Only"), "\(difference)")
     } else {
       #expect(outcome == .deliberate(difference.description))
