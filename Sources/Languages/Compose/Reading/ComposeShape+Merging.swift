@@ -10,7 +10,7 @@ extension ComposeShape {
       try budget.spend(bytes: (own.count + more.count) * ComposeBudget.stepBytes, at: later.place)
       var members = ComposeMembers(own)
       for (name, value) in more {
-        guard let former = members[name], !name.hasPrefix("x-") || keys == nil else {
+        guard let former = members[name] else {
           members[name] = value
           continue
         }
@@ -27,7 +27,10 @@ extension ComposeShape {
       try budget.spend(bytes: (own.count + more.count) * ComposeBudget.stepBytes, at: later.place)
       let known: Set<String> = if case .replace = repeats { [] } else { Set(own.map(\.fingerprint)) }
       result.content = .list(own + more.filter { known.isEmpty || !known.contains($0.fingerprint) })
-    default: return later
+    case (.null, _), (.text, _): return later
+    case _ where scalar != nil: return later
+    case (.list, _): throw later.expected("a list, to add to that in \(earlier.place)")
+    case (.map, _): throw later.expected("a map, to add to that in \(earlier.place)")
     }
     return result
   }

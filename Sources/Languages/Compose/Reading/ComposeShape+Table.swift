@@ -39,12 +39,12 @@ extension ComposeShape {
 
   static let service = record([
     """
-    cgroup_parent cpuset domainname hostname image ipc isolation mac_address network_mode platform pull_refresh_after
-    restart runtime stop_signal user userns_mode uts working_dir
+    cgroup_parent cpuset domainname hostname image ipc isolation mac_address network_mode pid platform
+    pull_refresh_after restart runtime stop_signal user userns_mode uts working_dir
     """: text,
     "attach init oom_kill_disable privileged read_only stdin_open tty": flag, "use_api_socket": bareFlag,
     "cpu_shares cpu_quota cpu_period cpu_rt_period cpu_rt_runtime pids_limit oom_score_adj": whole,
-    "scale cpu_count cpu_percent": count, "cpus": number, "stop_grace_period": duration, "pid": text.orNull,
+    "scale cpu_count cpu_percent": count, "cpus": number, "stop_grace_period": duration,
     "mem_limit mem_reservation mem_swappiness memswap_limit shm_size": size, "cgroup": word("host private"),
     "annotations environment labels sysctls": pairs, "command entrypoint": command,
     "cap_add cap_drop dns_opt links profiles": set, "dns dns_search": text.or(set).short(.entry),
@@ -112,7 +112,7 @@ extension ComposeShape {
           "recursive": word("enabled disabled writable readonly"),
         ]),
         "volume": record(["labels": pairs, "nocopy": flag, "subpath": text]),
-        "tmpfs": record(["size": size, "mode": count]), "image": record(["subpath": text]),
+        "tmpfs": record(["size": single("a size such as 512m", .text, .integer) { $0.bytesOfSize != nil }, "mode": bareCount]), "image": record(["subpath": text]),
       ], needs: "type")
   ).checked { try check(mount: $0) }
   private static let mountedFile = text.or(record(["source target uid gid": text, "mode": mode], needs: "source"))

@@ -53,8 +53,11 @@ struct DeliberateDifference: CustomStringConvertible {
       "a fraction or a negative number as a count or a size", compose: "rounds it, or ignores it",
       "Write a whole number.", refusal: "without a fraction|from 0 on|permissions such as", service: "mem_limit: 1.5"),
     Self(
-      "an unknown key in an entry of `gpus`", compose: "ignores it", "Remove it.", refusal: "gpus has no key",
+      "an unknown key in an entry of `gpus`, or below `external`", compose: "ignores it", "Remove it.", refusal: "(gpus|external) has no key",
       service: "gpus: [{cont: 1}]"),
+    Self(
+      "a `published` port that is no number", compose: "fails only when it starts the container", "Write a port.",
+      refusal: "Expected ports from 1 to 65535", service: "ports: [{target: 80, published: http}]"),
     Self(
       "a protocol in capitals, as in `53/UDP`", compose: "reads it", "Write it in lower case.",
       refusal: "in lower case", service: "ports: [53/UDP]"),
@@ -66,8 +69,8 @@ struct DeliberateDifference: CustomStringConvertible {
       "a volume whose name is one letter, as in `v:/data`", compose: "takes it for a drive of Windows",
       "It is the volume of that name.", refusal: nil, service: "volumes: ['v:/data']"),
     Self(
-      "`gpus: all` in two files that are merged", compose: "refuses it", "It counts once.", refusal: nil,
-      objection: #"cannot override services\.\w+\.gpus"#, service: "gpus: all",
+      "`gpus: all` or a list of `build.ssh` in two files that are merged", compose: "refuses it", "It counts once.", refusal: nil,
+      objection: #"cannot override services\.\w+\.(gpus|build\.ssh)"#, service: "gpus: all",
       ["compose.override.yaml": "services: {web: {gpus: all}}"]),
   ]
 }

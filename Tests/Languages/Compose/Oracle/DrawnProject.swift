@@ -145,8 +145,8 @@ struct DrawnProject {
 
   /// Any key of a service. If it `isWrong`, one value in it is drawn without regard to its type.
   private mutating func anyKey(isWrong: Bool) -> String {
-    // The files that these name would be missing.
-    let keys = (ComposeShape.service.keys ?? [:]).filter { !$0.key.isOne(of: "extends env_file label_file") }
+    // The files and services that these name would be missing.
+    let keys = (ComposeShape.service.keys ?? [:]).filter { !$0.key.isOne(of: "extends env_file label_file pid") }
     // Keys with many keys of their own are drawn more often.
     func weight(_ shape: ComposeShape) -> Int {
       (Array((shape.keys ?? [:]).values) + shape.entry + shape.named).reduce(shape.keys == nil ? 1 : 0) {
