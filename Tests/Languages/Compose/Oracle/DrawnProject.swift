@@ -145,8 +145,8 @@ struct DrawnProject {
 
   /// Any key of a service. If it `isWrong`, one value in it is drawn without regard to its type.
   private mutating func anyKey(isWrong: Bool) -> String {
-    // The files that these name would be missing.
-    let keys = (ComposeShape.service.keys ?? [:]).filter { !$0.key.isOne(of: "extends env_file label_file") }
+    // The files and services that these name would be missing.
+    let keys = (ComposeShape.service.keys ?? [:]).filter { !$0.key.isOne(of: "extends env_file label_file pid") }
     // Keys with many keys of their own are drawn more often.
     func weight(_ shape: ComposeShape) -> Int {
       (Array((shape.keys ?? [:]).values) + shape.entry + shape.named).reduce(shape.keys == nil ? 1 : 0) {
@@ -176,8 +176,8 @@ struct DrawnProject {
     if let entry = shape.entry.first { return "[\(value(entry, isWrong: isWrong))]" }
     if let member = shape.named.first { return "{\(pick(["back", "db"])): \(value(member, isWrong: isWrong))}" }
     let keys = shape.keys ?? [:]
-    // Compose cannot print the path of a key for SSH as JSON.
-    let chosen = pick(keys.keys.sorted().filter { $0 != "ssh" })
+    // Compose cannot print every value of these two keys of a build.
+    let chosen = pick(keys.keys.sorted().filter { !$0.isOne(of: "ssh ulimits") })
     let members = (shape.required + [chosen]).distinct.map {
       "\($0): " + value(keys[$0] ?? ComposeShape(), isWrong: isWrong && $0 == chosen)
     }
