@@ -103,7 +103,6 @@ import Testing
     let templates: [JSONValue] = converted.task?["Templates"]?.array ?? []
     let values: [JSONValue?] = [converted.task?["Env"]?["A"], converted.task?["Config"]?["args"]?.array?.first]
     let found: [JSONValue?] = templates.map { $0["EmbeddedTmpl"] } + values
-    print("DEBUG", converted.text, templates)
     #expect(found.map { Array(($0?.string ?? "").utf8) } == Array(repeating: Array(text.utf8), count: 5))
     #expect(templates.contains { $0["DestPath"]?.string?.utf8.elementsEqual("local/conf/u\u{308}.txt".utf8) == true })
   }

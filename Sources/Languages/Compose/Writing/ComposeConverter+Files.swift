@@ -129,7 +129,7 @@ extension ComposeConverter {
   private func sendFolder(_ files: [MountedFile], from root: String, to place: String, for service: ComposeService)
     -> Bool
   {
-    guard case .folder(let names) = host.entry(root), !names.contains(".git") else { return false }
+    guard !root.isEmpty, case .folder(let names) = host.entry(root), !names.contains(".git") else { return false }
     let areAlike = files.allSatisfy { file in
       file.kept == nil && !file.text.isEmpty && file.isExecutable == files[0].isExecutable
         && file.path?.lastComponent.first != "." && !file.text.includes(SecretTemplate.delimiter)
