@@ -122,7 +122,7 @@ def a_worker_gets_its_whole_grace_period(host):
 def what_must_not_restart_stays_down_and_a_stopped_server_returns(host):
     app = Folder(host, "ends", f"""  mail: {{image: "busybox:1", restart: "no",
     command: [sh, -c, 'trap "exit 1" TERM; sleep 9999 & wait']}}
-  queue: {{image: "busybox:1", command: [sh, -c, 'trap "exit 0" TERM; httpd -f -p 8000 & wait']}}
+  queue: {{image: "busybox:1", command: [sh, -c, 'trap "exit 0" TERM; httpd -fp 8000 -h / & wait']}}
   warm: {{image: "busybox:1", command: "false"}}
   web: {{image: "busybox:1", {IDLE}, depends_on: {{queue: {{condition: service_started}},
     warm: {{condition: service_completed_successfully, required: false}}}}}}""")
@@ -134,7 +134,7 @@ def what_must_not_restart_stays_down_and_a_stopped_server_returns(host):
     app.run("nomad deploy")
     end("queue", "complete")
     expect_in(app.run("nomad deploy"), "Starting again")
-    app.run("nomad exec ends web nc -z queue 8000")
+    app.run("nomad exec ends web wget -qO- queue:8000/etc/hostname")
     end("mail", "failed")
     # Nothing is to happen, and a replacement would come after five seconds.
     time.sleep(12)
