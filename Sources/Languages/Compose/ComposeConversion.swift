@@ -100,8 +100,6 @@ public struct ComposeConversion {
     public let name: String
     /// HCL, as `volume create` takes it.
     public let specification: String
-    /// The name of an earlier volume, on whose node this one has to be.
-    public let companion: String?
   }
 
   /// An image to build and push.

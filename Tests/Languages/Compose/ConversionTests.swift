@@ -4,7 +4,7 @@ import JSON
 import JobFile
 import Testing
 
-/// Converts `/shop/compose.yaml`, and parses the job file as `job run` would.
+/// Converts `/shop/compose.yaml`, checks that `nomad fmt` would leave the job file as it is, and parses it.
 struct Converted {
   let result: ComposeConversion
   let job: JSONObject
@@ -28,6 +28,7 @@ struct Converted {
     host.namespace = namespace
     adjust(&host)
     result = try .convert(["."], name: name, hosts: hosts, on: host)
+    #expect(try Layout.formatted(Array(result.job.utf8), name: "job") == Array(result.job.utf8), "\(result.job)")
     var request = JobFileRequest(name: "job", bytes: Array(result.job.utf8), random: RandomSource(seed: 1))
     request.keepsBytes = true
     request.files = JobFileSystem(
@@ -188,13 +189,13 @@ struct Converted {
     #expect(converted.task?["Config"]?["args"] == ["b"] && !converted.text.contains("port"))
   }
 
-  @Test func `a small folder is sent, and folders with data become volumes on one node`() throws {
+  @Test func `a small folder is sent, and folders with data become volumes`() throws {
     let converted = try Converted(
       service: "volumes: ['./sql:/docker-entrypoint-initdb.d', './data:/srv', './new:/new']",
       ["sql/1.sql": "{{ ${a}", "sql/.gitkeep": "", "data/rows": "1"])
     let templates = converted.task?["Templates"]?.array ?? []
     #expect(templates.map { $0["EmbeddedTmpl"]?.string } == ["{{ ${a}"])
     #expect(templates.first?["DestPath"] == "local/docker-entrypoint-initdb.d/1.sql")
-    #expect(converted.result.volumes.map(\.companion) == [nil, "shop-data"])
+    #expect(converted.result.volumes.map(\.name) == ["shop-data", "shop-new"])
   }
 }

@@ -152,6 +152,26 @@ import Testing
     #expect(try notes("redis").contains("main.service.NAMESPACE.nomad") && !notes("app").contains("NAMESPACE"))
   }
 
+  @Test(arguments: [
+    (".", "COPY . .", true), (".", "COPY --from=b /a /a", false), ("./public", "COPY app/*.js /app/", false),
+    ("./public", #"ADD --chown=1 ["public", "/a"]"#, true),
+  ])
+  func `sources are left to the image only if its build copies them`(source: String, line: String, isLeft: Bool) {
+    let files = ["Dockerfile": "FROM a\n" + line, "public/a.png": "\0"]
+    let converted = try? Converted("services: {a: {build: ., volumes: ['\(source):/a']}}", files)
+    #expect(converted?.result.notes.contains { $0.contains("the image has to contain it") } == (isLeft ? true : nil))
+  }
+
+  @Test func `long lists, objects and texts of several lines are laid out`() throws {
+    let words = String(repeating: "word ", count: 20)
+    let yaml = """
+      configs: {c: {content: "a\\n  {{ b }}\\n"}}
+      services: {web: {image: a, command: \(words), working_dir: /a, environment: {a.b: c, long-name: d}, configs: [c]}}
+      """
+    let text = try Converted(yaml).text
+    #expect(text.contains("args = [\n") && text.contains("env = {\n") && text.contains("<<EOT\n"))
+  }
+
   @Test func `a build gets the options that decide its result`() throws {
     let yaml = "services: {a: {build: {pull: true, no_cache: true, network: host, extra_hosts: ['b=10.0.0.1']}}}"
     let words = try Converted(yaml).result.builds[0].arguments.joined(separator: " ")

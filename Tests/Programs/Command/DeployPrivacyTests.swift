@@ -109,6 +109,15 @@ import Testing
     #expect(try plan(files, on: cluster).losses.map(\.name) == ["URL_PASSWORD"])
   }
 
+  @Test func `a remembered value stays its service's when another service with that variable goes`() throws {
+    let (first, second) = ("a: {image: a, env_file: a.env}", "b: {image: b, env_file: b.env}")
+    var cluster = ModelCluster()
+    try deploy(
+      ["compose.yaml": "services: {\(first), \(second)}", "a.env": "MODE=one", "b.env": "MODE=two"], on: &cluster)
+    try deploy(["compose.yaml": "services: {\(second)}"], on: &cluster)
+    #expect(cluster.mode == "two")
+  }
+
   @Test func `the plan says which ports open and close`() throws {
     func files(_ port: String) -> [String: String] {
       ["compose.yaml": "services: {db: {image: a, ports: ['\(port)']}}"]

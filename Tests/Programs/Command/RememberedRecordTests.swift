@@ -36,8 +36,10 @@ import Testing
         "file:key": "remembered-key",
       ], service: "env_file: '${STAGE}.env', secrets: [key], volumes: ['${DATA}:/data']",
       top: "secrets: {key: {file: key}}")
+    folder.agent.answers["/v1/volume/host/1"] = ["RequestedCapabilities": [["AccessMode": "single-node-single-writer"]]]
     let respond = folder.agent.respond
-    let volumes = HTTPResponse(status: 200, headers: [], body: Array(#"[{"Name":"default--shop-absent-data"}]"#.utf8))
+    let volumes = HTTPResponse(
+      status: 200, headers: [], body: Array(#"[{"ID":"1","Name":"default--shop-absent-data"}]"#.utf8))
     folder.agent.respond = { $0.target.hasPrefix("/v1/volumes") ? volumes : respond($0) }
     #expect(folder.deploy("-detach") == 0, "\(folder.agent.errors)")
     #expect(folder.sent.contains("hello-world") && folder.sent.contains("shop-absent-data"))

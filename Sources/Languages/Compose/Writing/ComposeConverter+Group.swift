@@ -40,9 +40,9 @@ extension ComposeConverter {
         }
       }
     }
-    for volume in volumes {
+    for position in service.mounts.map(\.volume.position).distinct.sorted() {
+      let volume = volumes[position]
       let mounts = service.mounts.filter { $0.volume === volume }
-      guard !mounts.isEmpty else { continue }
       let isReadOnly = mounts.allSatisfy(\.isReadOnly)
       group.block("volume", volume.label) {
         $0.set("type", "host")

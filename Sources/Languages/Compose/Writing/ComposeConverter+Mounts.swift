@@ -101,7 +101,7 @@ extension ComposeConverter {
       // A volume that this service has already written to would not be filled.
       let seeders = services.filter { $0 !== service && $0.seeds.contains { $0.volume === volume } }
       for seeder in seeders where service.awaited[seeder.name] == nil { service.awaited[seeder.name] = .started }
-    } else if lacksShell(service) {
+    } else if images.lacksShell(service) {
       note("The volume does not get the image's files, because the image seems to have no shell.", at: entry)
     } else {
       volume.isSeeded = true
@@ -114,9 +114,12 @@ extension ComposeConverter {
 
   @discardableResult
   func mount(_ source: String, at target: String, _ isReadOnly: Bool, for service: ComposeService) -> ComposeVolume {
-    let known = volumes.first { $0.source == source }
-    let volume = known ?? ComposeVolume(source: source, label: labels[source, default: source.slug])
-    if known == nil { volumes.append(volume) }
+    let label = labels[source, default: source.slug]
+    let volume = volumesBySource[source] ?? ComposeVolume(source: source, label: label, position: volumes.count)
+    if volumesBySource.updateValue(volume, forKey: source) == nil { volumes.append(volume) }
+    if volume.users.last?.name != service.name {
+      volume.users.append((service.name, service.position, service["user"]?.text))
+    }
     list(source, at: target, isReadOnly, label: volume.label, for: service)
     if !isReadOnly, !service.mounts.contains(where: { $0.volume === volume && !$0.isReadOnly }) {
       volume.writers += service.count
@@ -135,18 +138,8 @@ extension ComposeConverter {
     (host.namespace.isEmpty ? "" : host.namespace + "--") + "\(project.name)-\(volume.label)"
   }
 
-  /// The earlier volume on whose node this one has to be, because a chain of services needs both.
-  func companion(of volume: ComposeVolume) -> ComposeVolume? {
-    var labels: Set = [volume.label]
-    let sets = services.map { $0.mounts.map(\.volume.label) }
-    while let more = sets.first(where: { !labels.isDisjoint(with: $0) && !labels.isSuperset(of: $0) }) {
-      labels.formUnion(more)
-    }
-    return volumes.prefix { $0 !== volume }.first { labels.contains($0.label) }
-  }
-
   func specification(of volume: ComposeVolume) -> JobText {
-    let users = services.filter { $0.mounts.contains { $0.volume === volume } }
+    let users = volume.users.sorted { $0.position < $1.position }
     var body = JobText()
     body.comment("A directory on one host, for \(users.map(\.name).joined(separator: ", ")). It outlives the job.")
     body.set("type", "host")
@@ -154,7 +147,7 @@ extension ComposeConverter {
     body.set("plugin_id", "mkdir")
     body.comment("A container can write to it whichever user its image has.")
     body.block("parameters") { parameters in
-      let owner = (users.first?["user"]?.text ?? "").cut(at: ":")
+      let owner = (users.first?.user ?? "").cut(at: ":")
       parameters.set("mode", "0777")
       parameters.set("uid", Int(owner.head))
       parameters.set("gid", Int(owner.tail ?? ""))
@@ -231,7 +224,7 @@ extension ComposeConverter {
   }
 
   private func isSourceCode(_ path: String, of service: ComposeService) -> Bool {
-    context(of: service)?.isWithin(path) == true
+    images.context(of: service)?.isWithin(path) == true
   }
 
   /// The guess for a path that is no volume yet.
@@ -246,7 +239,8 @@ extension ComposeConverter {
           + "hosts.")
     }
     if isSourceCode(path, of: entry.service) {
-      return .leftOut(note: "The mount of the source code is left out, so the image has to contain it.")
+      return fate(
+        ofSource: path, entry, note: "The mount of the source code is left out, so the image has to contain it.")
     }
     if let kept = keptFiles(for: path, entry.source, at: target, of: entry.service) { return .files(kept) }
     let found = host.entry(path)
@@ -260,10 +254,18 @@ extension ComposeConverter {
       return .refused("\(shown) is no UTF-8 text of at most 1 MiB. COPY it into the image, or keep it in a volume.")
     } else if found == .missing, hasExtension, !isData {
       return .refused("\(shown) does not exist. Create it, or remove the mount.")
-    } else if isFolder, !isData, context(of: entry.service).map(path.isWithin) == true, files(at: path) == nil {
-      return .leftOut(note: "\(shown) is left out as a part of the source code, so the image has to contain it.")
+    } else if isFolder, !isData, images.context(of: entry.service).map(path.isWithin) == true, files(at: path) == nil {
+      return fate(
+        ofSource: path, entry,
+        note: "\(shown) is left out as a part of the source code, so the image has to contain it.")
     }
     return .volume
+  }
+
+  /// Files for development mount the sources over their copy in the image, which some images therefore lack.
+  private func fate(ofSource path: String, _ entry: ComposeMountEntry, note: String) -> Fate {
+    guard !images.mayCopy(path, for: entry.service) else { return .leftOut(note: note) }
+    return .refused("The hosts do not have \(host.relative(path)). COPY it to \(entry.target) in the Dockerfile.")
   }
 
   /// The running version's files from a source of which this machine has none. Docker leaves an empty folder there.

@@ -25,8 +25,8 @@ extension ComposeConverter {
       } else if let address = binding.address {
         guard Self.isPrivate(address) else {
           throw ComposeError(
-            "\(service.name) may run on a host that lacks the address \(address). Write 0.0.0.0 to publish the port, or "
-              + "127.0.0.1 to keep it private.", at: entry.place)
+            "\(service.name) may run on a host that lacks the address \(address). Write 0.0.0.0 to publish the port, "
+              + "or 127.0.0.1 to keep it private.", at: entry.place)
         }
         note("The port on \(address) stays private. Tasks reach it as \(service.name):\(targets[0]).", at: entry)
       } else if isOfIngress, usesIngress {
@@ -43,7 +43,7 @@ extension ComposeConverter {
     let (entry, targets, published) = (binding.entry, binding.targets, binding.published)
     let isStatic = published.count == targets.count
     var ports = targets.indices.map { ComposePort(target: targets[$0], published: isStatic ? published[$0] : nil) }
-    let isStore = StoreNames.isStore(image: baseImage(of: service))
+    let isStore = StoreNames.isStore(image: images.baseImage(of: service))
     let kept = ports.filter { !binding.namesAllAddresses && (isStore || StoreNames.ports.contains($0.target)) }
     if let port = kept.first {
       note(

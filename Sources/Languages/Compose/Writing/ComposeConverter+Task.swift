@@ -140,7 +140,7 @@ extension ComposeConverter {
       config.set("hostname", expression: name)
     }
     if let mode, mode.text?.isOne(of: "host none") == true { config.set("network_mode", mode.text) }
-    config.set("extra_hosts", list: Self.hostEntries(service["extra_hosts"]))
+    config.set("extra_hosts", list: service["extra_hosts"]?.hostEntries ?? [])
     for (key, name) in [
       ("init", "init"), ("tty", "tty"), ("stdin_open", "interactive"), ("read_only", "readonly_rootfs"),
     ] {
@@ -166,13 +166,6 @@ extension ComposeConverter {
         mount.block("tmpfs_options") { $0.set("size", bytes) }
       }
     }
-  }
-
-  /// The `extra_hosts` of a service or a build, each as `NAME:ADDRESS`.
-  static func hostEntries(_ hosts: ComposeValue?) -> [String] {
-    guard let hosts else { return [] }
-    let entries = hosts.useMembers().flatMap { name, value in value.texts.map { "\(name):\($0)" } } + hosts.texts
-    return entries.map { $0.replacing("=", with: ":") }
   }
 
   /// The refusal of what a job can only have if the operator allows it.
@@ -204,5 +197,13 @@ extension ComposeConverter {
       $0.fields(".").last?.isOne(of: Self.sysctls) == true
     }
     config.set("sysctl", map: service.map("sysctls").filter { sysctls.contains($0.name) })
+  }
+}
+
+extension ComposeValue {
+  /// The `extra_hosts` of a service or a build, each as `NAME:ADDRESS`.
+  var hostEntries: [String] {
+    let entries = useMembers().flatMap { name, value in value.texts.map { "\(name):\($0)" } } + texts
+    return entries.map { $0.replacing("=", with: ":") }
   }
 }

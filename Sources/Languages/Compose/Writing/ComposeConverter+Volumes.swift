@@ -45,16 +45,17 @@ extension ComposeConverter {
     // Who reads a folder above or below a volume wants to see that volume, and not this machine's copy.
     let sources = labels.keys + new.map(\.source)
     new += entries.filter { entry in
-      labels[entry.source] == nil && sources.contains { $0.isWithin(entry.source) != entry.source.isWithin($0) }
+      entry.path != nil && labels[entry.source] == nil
+        && sources.contains { $0.isWithin(entry.source) != entry.source.isWithin($0) }
         && wantsVolume(entry, isNested: true)
     }
     let former = host.running?.sources ?? [:]
+    var taken = Set(labels.values).union(former.keys)
     for entry in new.sorted(by: { $0.source < $1.source }) where labels[entry.source] == nil {
       let own = former.filter { $0.value == entry.source && !labels.values.contains($0.key) }.keys.min()
-      let taken = Array(labels.values) + former.keys
       let longer = entry.source.fields("/").suffix(2).joined(separator: "-").slug
       let wanted = taken.contains(entry.usualLabel) && !entry.isOwn && !longer.isEmpty ? longer : entry.usualLabel
-      labels[entry.source] = own ?? wanted.unlike(taken)
+      labels[entry.source] = taken.insert(own ?? wanted.unlike(taken)).memberAfterInsert
     }
   }
 
@@ -85,8 +86,10 @@ extension ComposeConverter {
 
   /// Mounts the volumes of the folders inside a service's folders at their places, so that all see the same files.
   func mountNestedVolumes(of service: ComposeService) {
-    for outer in mounts where outer.service == service.name && outer.label != nil {
-      for source in labels.keys.sorted() where outer.encloses(source) {
+    // The mounts of the service are the last ones, and only a path has folders inside it.
+    let own = mounts.reversed().prefix { $0.service == service.name }.reversed()
+    for outer in Array(own) where outer.label != nil && outer.source.first.map("./~".contains) == true {
+      for source in labels.keys.filter(outer.encloses).sorted() {
         let target = (outer.target + "/" + source.dropFirst(outer.source.count)).normalizedPath
         guard !mounts.contains(where: { $0.service == service.name && $0.target == target }) else { continue }
         guard !runsApart(source, from: outer, at: target) else {

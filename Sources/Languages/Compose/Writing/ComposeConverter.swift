@@ -10,6 +10,7 @@ final class ComposeConverter {
   /// The services that the ingress and the clients replace.
   let replaced: [ComposeService]
   var volumes: [ComposeVolume] = []
+  var volumesBySource: [String: ComposeVolume] = [:]
   /// By source, the label of its volume.
   var labels: [String: String] = [:]
   /// Those of all services.
@@ -25,6 +26,9 @@ final class ComposeConverter {
   private(set) lazy var links: [String: [ComposeValue]] = Dictionary(
     grouping: services.flatMap { $0["links"]?.elements ?? [] }
   ) { ($0.text ?? "").cut(at: ":").head }
+  private(set) lazy var images = ComposeBuilds(
+    project: project, fence: fence, host: host, services: services, secrets: secrets
+  ) { [unowned self] in note($0, at: $1) }
   private var notes: ComposeNotes
   private let surveys: [ComposeSurvey]
 
@@ -44,7 +48,9 @@ final class ComposeConverter {
       members.sort { rank($0.name) < rank($1.name) }
     }
     let surveys = try members.map { try ComposeSurvey($0.value, at: "services.*") }
-    let all = try members.map { try ComposeService($0.name, $0.value, project: project.name) }
+    let all = try members.enumerated().map {
+      try ComposeService($1.name, $1.value, position: $0, project: project.name)
+    }
     let kept = zip(all, surveys).filter { !$0.0.isProxy && !$0.0.managesContainers }
     self.surveys = try [ComposeSurvey(project.root, at: "")] + kept.map { $0.1 }
     services = kept.map { $0.0 }
@@ -80,11 +86,10 @@ final class ComposeConverter {
       service.ports = try publicPorts(of: service, usesIngress: usesIngress)
     }
     ComposeRelease.chooseCanaries(among: services)
-    let builds = try chooseBuilds()
+    let builds = try images.choose()
     var groups = JobText()
     for service in services { try groups.block("group", service.name) { try writeGroup(service, to: &$0) } }
     noteTheRest()
-    if host.running == nil { noteComposedText(in: groups) }
 
     var job = JobText()
     job.block("job", project.name) { body in
@@ -92,34 +97,26 @@ final class ComposeConverter {
       body.block("meta") { $0.set("nomadd_network", "closed") }
       body.append(groups)
     }
+    let text = job.text
+    if host.running == nil { noteComposedText(in: text) }
     let active = Set(project.services.map(\.name))
     let unpulled = services.filter { $0["build"] == nil && $0["pull_policy"]?.text == "never" }
     return ComposeConversion(
-      name: project.name, job: try formatted(job), variablePath: variablePath,
+      name: project.name, job: text, variablePath: variablePath,
       secrets: secrets.items.map {
         .init(name: $0.name, value: $0.value, isPassword: $0.isPassword, readers: $0.readers.sorted())
       },
       volumes: volumes.map {
-        .init(name: name(of: $0), specification: specification(of: $0).text, companion: companion(of: $0).map(name))
+        .init(name: name(of: $0), specification: specification(of: $0).text)
       }, mounts: mounts, hosts: hosts, builds: builds, routes: routes.distinct, notes: notes.lines,
       files: project.files, outsideFiles: fence.outsideFiles.sorted(), secretFiles: secretFiles.sorted(),
       inactiveServices: (project.root.peek("services")?.members ?? []).map(\.name).filter { !active.contains($0) },
       localImages: unpulled.map(\.image))
   }
 
-  private func formatted(_ body: JobText) throws -> String {
-    // Nobody reads the text of a release.
-    guard host.running == nil else { return body.text }
-    do throws(JobFileError) {
-      return String(decoding: try Layout.formatted(Array(body.text.utf8), name: "job"), as: UTF8.self)
-    } catch {
-      throw ComposeError(error.commandText(file: "job"), at: nil)
-    }
-  }
-
   /// A release keeps all bytes, but the language of a job file cannot.
-  private func noteComposedText(in groups: JobText) {
-    let texts = [groups.text] + mountedFiles.values.flatMap { $0 ?? [] }.map(\.text)
+  private func noteComposedText(in job: String) {
+    let texts = [job] + mountedFiles.values.flatMap { $0 ?? [] }.map(\.text)
     guard texts.contains(where: { $0.utf8.contains { $0 >= 0xCC } && !$0.normalized.utf8.elementsEqual($0.utf8) })
     else {
       return
@@ -141,7 +138,7 @@ final class ComposeConverter {
     for (_, network) in root["networks"]?.useMembers() ?? [] { network["external"]?.dismiss() }
     for path in fence.unseen { note("\(path) is outside the archive, so it counts as missing.", at: root) }
     for key in ["name", "include", "secrets", "configs"] { root[key]?.dismiss() }
-    for (name, volume) in root["volumes"]?.useMembers() ?? [] where !volumes.contains(where: { $0.source == name }) {
+    for (name, volume) in root["volumes"]?.useMembers() ?? [] where volumesBySource[name] == nil {
       volume.dismiss()
     }
     let unused = root.unused.filter { !$0.name.hasPrefix("services.") } + services.flatMap(\.value.unused)

@@ -19,10 +19,11 @@ struct ComposeRelease {
   /// Only what answers requests gains from one; a second worker or scheduler would do its work twice.
   static func chooseCanaries(among services: [ComposeService]) {
     let running = services.filter { !$0.isStep && !$0.isDatabase && $0.count > 0 }
+    let byName = Dictionary(running.map { ($0.name, $0) }) { first, _ in first }
     var pairs: [(front: ComposeService, backend: ComposeService)] = []
     for front in running where !front.endpoints.isEmpty || !front.ports.isEmpty {
-      for backend in running
-      where backend !== front && (front.forwardedPort(to: backend) != nil || front.awaited[backend.name] != nil) {
+      for name in Set(front.forwardedPorts.keys).union(front.awaited.keys) {
+        guard let backend = byName[name], backend !== front else { continue }
         let port = front.forwardedPort(to: backend)
         backend.backendPort = backend.backendPort ?? port
         let isOwnServer = backend["build"] != nil && backend["expose"] != nil && front.awaited[backend.name] != nil

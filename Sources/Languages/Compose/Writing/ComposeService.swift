@@ -6,6 +6,8 @@ final class ComposeService {
   enum Condition: String { case started, healthy, completed }
 
   let name: String
+  /// Among the services of the job.
+  let position: Int
   let value: ComposeValue
   var image: String
   var count: Int
@@ -51,13 +53,14 @@ final class ComposeService {
   var binds: [String] = []
   var tmpfs: [(target: String, bytes: Int?)] = []
 
-  init(_ name: String, _ value: ComposeValue, project: String) throws {
+  init(_ name: String, _ value: ComposeValue, position: Int, project: String) throws {
     guard name.allSatisfy({ $0.isOfName || "-.".contains($0) }), !name.slug.isEmpty else {
       throw value.expected("a name of letters, digits, dots, dashes and underscores")
     }
     guard value["image"] != nil || value["build"] != nil else { throw value.expected("image or build in \(name)") }
     self.name = name
     self.value = value
+    self.position = position
     image = try value["image"]?.string() ?? "\(project.slug)-\(name.slug):1"
     repository = String(image.trimmingPrefix("docker.io/").trimmingPrefix("library/").prefix { $0 != ":" && $0 != "@" })
     count = try (value["deploy"]?["replicas"] ?? value["scale"])?.integer() ?? 1
@@ -174,12 +177,17 @@ final class ComposeVolume {
   let source: String
   /// Its name inside the job.
   let label: String
+  /// Among the volumes of the job.
+  let position: Int
+  /// The services that mount it.
+  var users: [(name: String, position: Int, user: String?)] = []
   /// How many instances write to it.
   var writers = 0
   var isSeeded = false
 
-  init(source: String, label: String) {
+  init(source: String, label: String, position: Int) {
     self.source = source
+    self.position = position
     self.label = label
   }
 

@@ -1,8 +1,15 @@
 import Base
 
-/// The body of an HCL block, without indentation, which `Layout` adds.
+/// The body of an HCL block. Its text has the layout of `nomad fmt`, which would take longer than the whole conversion.
 struct JobText {
-  private(set) var lines: [String] = []
+  private struct Line {
+    var depth = 0
+    /// Of an argument whose equals sign is aligned with those of its neighbours.
+    var name: String?
+    let text: String
+  }
+
+  private var lines: [Line] = []
   private static let listColumnsMax = 80
 
   /// A quoted string in which HCL evaluates nothing.
@@ -35,16 +42,31 @@ struct JobText {
     return name.utf8.allSatisfy { $0.isAlphanumeric || $0 == .ascii("_") } && name != "for"
   }
 
-  var text: String { lines.joined(separator: "\n") + "\n" }
+  var text: String {
+    var result = ""
+    var rest = lines[...]
+    while let first = rest.first {
+      let chain = first.name == nil ? rest.prefix(1) : rest.prefix { $0.name != nil }
+      let width = chain.lazy.map { $0.name?.count ?? 0 }.max() ?? 0
+      for line in chain {
+        if !line.text.isEmpty { result += String(repeating: " ", count: 2 * line.depth) }
+        if let name = line.name { result += name + String(repeating: " ", count: width - name.count) + " = " }
+        result += line.text
+        result += "\n"
+      }
+      rest = rest[chain.endIndex...]
+    }
+    return result
+  }
 
   mutating func comment(_ text: String) {
     separate()
-    lines.append("# " + text.split(whereSeparator: \.isNewline).joined(separator: " "))
+    lines.append(Line(text: "# " + text.split(whereSeparator: \.isNewline).joined(separator: " ")))
   }
 
   mutating func set(_ name: String, expression: String) {
-    if lines.last == "}" { separate() }
-    lines.append("\(name) = \(expression)")
+    if lines.last?.text == "}" { separate() }
+    lines.append(Line(name: name, text: expression))
   }
 
   mutating func set(_ name: String, _ text: String?) { if let text { set(name, expression: Self.quote(text)) } }
@@ -56,9 +78,11 @@ struct JobText {
 
   mutating func set<Text>(_ name: String, list: [Text], quote: (Text) -> String) {
     guard !list.isEmpty else { return }
-    let line = list.map(quote).joined(separator: ", ")
-    let inside = line.count <= Self.listColumnsMax ? line : "\n" + list.map { quote($0) + ",\n" }.joined()
-    set(name, expression: "[\(inside)]")
+    let quoted = list.map(quote)
+    let line = quoted.joined(separator: ", ")
+    guard line.utf8.count > Self.listColumnsMax else { return set(name, expression: "[\(line)]") }
+    if lines.last?.text == "}" { separate() }
+    lines += [Line(text: name + " = [")] + quoted.map { Line(depth: 1, text: $0 + ",") } + [Line(text: "]")]
   }
 
   /// A block if all names allow it, and otherwise an object. An empty map is left out.
@@ -76,8 +100,10 @@ struct JobText {
     try fill(&body)
     guard !body.lines.isEmpty else { return }
     separate()
-    lines.append(type + (label.map { " " + Self.quote($0) } ?? "") + " {")
-    lines += body.lines + ["}"]
+    lines.append(Line(text: type + (label.map { " " + Self.quote($0) } ?? "") + " {"))
+    for index in body.lines.indices { body.lines[index].depth += 1 }
+    lines += body.lines
+    lines.append(Line(text: "}"))
   }
 
   mutating func append(_ other: JobText) {
@@ -86,6 +112,6 @@ struct JobText {
   }
 
   private mutating func separate() {
-    if let last = lines.last, !last.hasPrefix("#") { lines.append("") }
+    if let last = lines.last, !last.text.hasPrefix("#") { lines.append(Line(text: "")) }
   }
 }

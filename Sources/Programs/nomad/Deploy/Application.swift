@@ -196,7 +196,8 @@ struct Application {
   /// Finds the `foreignSecrets`, and makes this checkout an owner of the values that it sets. A pipeline has another
   /// folder each time, so its token stands for it, and it also becomes an owner by bringing the value that runs.
   ///
-  /// `all` has only the passwords. A setting belongs to its file; see `FileClaims`. `committed` has the texts of the files that every clone has, and `own` those of the other files.
+  /// `all` has only the passwords. A setting belongs to its file; see `FileClaims`. `committed` has the texts of the
+  /// files that every clone has, and `own` those of the other files.
   private mutating func claim(
     _ all: [ComposeConversion.Secret], own: [String], committed: [String], _ workplace: Workplace,
     _ running: RunningApplication

@@ -77,7 +77,10 @@ struct ApplicationSecrets {
     let kept = (current + known.map(\.item)).first {
       items[$0]?.utf8.elementsEqual(value.utf8) == true || origins[$0, default: mark] == mark
     }
-    if let item = current.first, item != kept, items[item] != nil, isRemembered(value) { return item }
+    if let item = current.first, item != kept, items[item] != nil, isRemembered(value) {
+      // A value that runs under another name is not outdated. It has got this name because its former bearer is gone.
+      if !running.contains(where: { origins[$0] == mark }) { return item }
+    }
     return kept ?? "\(name)__\(latest.number + 1)"
   }
 

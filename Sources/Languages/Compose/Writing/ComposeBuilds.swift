@@ -1,7 +1,14 @@
 import Base
 
 /// The images that are built from the checkout.
-extension ComposeConverter {
+struct ComposeBuilds {
+  let project: ComposeProject
+  let fence: ComposeFence
+  let host: ComposeHost
+  let services: [ComposeService]
+  let secrets: ComposeSecrets
+  let note: (String, ComposeValue) -> Void
+
   private static let servicePrefix = "service:"
 
   /// The folder or URL from which a service is built; nil if it only has an image.
@@ -17,7 +24,7 @@ extension ComposeConverter {
   }
 
   /// The builds in their order. Services that are built alike share one image, unless the file or a build names theirs.
-  func chooseBuilds() throws -> [ComposeConversion.Build] {
+  func choose() throws -> [ComposeConversion.Build] {
     guard services.contains(where: { $0["build"] != nil }) else { return [] }
     var bases: [String: [ComposeService]] = [:]
     for service in services where service["build"] != nil { bases[service.name] = try self.bases(of: service) }
@@ -136,7 +143,7 @@ extension ComposeConverter {
     if let target = try build["target"]?.string() { words += ["--target", target] }
     if let platform = try service["platform"]?.string() { words += ["--platform", platform] }
     if let network = try build["network"]?.string(), network != "default" { words += ["--network", network] }
-    for entry in Self.hostEntries(build["extra_hosts"]) { words += ["--add-host", entry] }
+    for entry in build["extra_hosts"]?.hostEntries ?? [] { words += ["--add-host", entry] }
     if build["no_cache"]?.isTrue == true { words.append("--no-cache") }
     // No registry has the image of another service.
     if build["pull"]?.isTrue == true, !hasBase { words.append("--pull") }
@@ -177,7 +184,7 @@ extension ComposeConverter {
   }
 
   private func noteArgument(_ name: String, at value: ComposeValue) {
-    note("During the build, this machine's list of processes shows \(name). build.secrets would hide it.", at: value)
+    note("During the build, this machine's list of processes shows \(name). build.secrets would hide it.", value)
   }
 
   private func additionalContext(_ value: ComposeValue) throws -> String {
@@ -185,7 +192,7 @@ extension ComposeConverter {
     let text = try value.string()
     if Self.isRemote(text) || text.hasPrefix("docker-image://") { return remote(text, at: value) }
     if text.hasPrefix(Self.servicePrefix) {
-      guard let other = service(String(text.trimmingPrefix(Self.servicePrefix))), other["build"] != nil else {
+      guard let other = services.first(where: { Self.servicePrefix + $0.name == text }), other["build"] != nil else {
         throw value.expected("a service that has a build, and is in the active profiles")
       }
       return "docker-image://" + other.image
@@ -240,6 +247,23 @@ extension ComposeConverter {
       name = String(stage[1])
     }
     return name ?? ""
+  }
+
+  /// False if the service's Dockerfile copies nothing of a folder, so that only a mount could bring it.
+  func mayCopy(_ folder: String, for service: ComposeService) -> Bool {
+    let text = dockerfile(of: service).replacing("\\\n", with: " ")
+    guard let context = context(of: service), !text.isEmpty else { return true }
+    let lines = text.split(whereSeparator: \.isNewline).map { $0.split { $0.isWhitespace || "[]\",".contains($0) } }
+    return lines.contains { words in
+      guard words.first?.uppercased().isOne(of: "COPY ADD") == true, !words.contains(where: { $0.hasPrefix("--from") })
+      else { return false }
+      return words.dropFirst().dropLast().filter { !$0.hasPrefix("--") }.contains { source in
+        // A pattern or a variable may stand for anything in its folder.
+        let plain = source.split(separator: "/").prefix { !$0.contains(where: "*?$".contains) }
+        let path = (context + "/" + plain.joined(separator: "/")).normalizedPath
+        return path.isWithin(folder) || folder.isWithin(path)
+      }
+    }
   }
 
   /// Only the image itself could tell for certain.
