@@ -71,10 +71,6 @@ extension ComposeShape {
     for key in needed where entry.peek(key)?.text ?? "" == "" { throw entry.expected("a \(key) to watch") }
   }
 
-  static func check(contexts: ComposeValue) throws {
-    for (_, context) in contexts.members where context.text == nil { throw context.expected("NAME=PATH") }
-  }
-
   static func check(ssh keys: ComposeValue) throws {
     for (name, key) in keys.members where keys.wasList && key.text == nil && name != "default" {
       throw key.expected("default or NAME=PATH")

@@ -112,7 +112,9 @@ extension ComposeShape {
           "recursive": word("enabled disabled writable readonly"),
         ]),
         "volume": record(["labels": pairs, "nocopy": flag, "subpath": text]),
-        "tmpfs": record(["size": single("a size such as 512m", .text, .integer) { $0.bytesOfSize != nil }, "mode": bareCount]), "image": record(["subpath": text]),
+        "tmpfs": record([
+          "size": single("a size such as 512m", .text, .integer) { $0.bytesOfSize != nil }, "mode": bareCount,
+        ]), "image": record(["subpath": text]),
       ], needs: "type")
   ).checked { try check(mount: $0) }
   private static let mountedFile = text.or(record(["source target uid gid": text, "mode": mode], needs: "source"))
@@ -140,7 +142,7 @@ extension ComposeShape {
   private static let build = text.or(
     record([
       "context dockerfile dockerfile_inline network target isolation": text, "no_cache pull privileged": flag,
-      "args labels": pairs, "additional_contexts": pairs.checked { try check(contexts: $0) },
+      "args labels": pairs, "additional_contexts": map(text.replaced).short(.pairs),
       "ssh": pairs.checked { try check(ssh: $0) },
       "entitlements cache_from cache_to platforms": texts, "tags": set,
       "no_cache_filter": paths, "provenance sbom": single("text, true or false", .text, .flag), "shm_size": size,

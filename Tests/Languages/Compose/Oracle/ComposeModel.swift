@@ -66,7 +66,7 @@ struct ComposeModel {
     case ("test", .text(let line)):
       add(path + ".0", "CMD-SHELL")
       add(path + ".1", line)
-    case ("context", .text(let text)): add(path, Self.path(text, value, host))
+    case ("context", .text(let text)): add(path, text.isEmpty ? "" : Self.path(text, value, host))
     case ("dockerfile", .text("Dockerfile")), ("required", .text("true")), ("count", _): break
     case ("required", _): add(path, "not")
     case ("gpus", .text): break

@@ -8,7 +8,7 @@ struct DeliberateDifference: CustomStringConvertible {
   let remedy: String
   /// A pattern for our refusal; nil if we read the input otherwise.
   let refusal: String?
-  /// A pattern for Compose's refusal, if we accept what it does not.
+  /// A pattern for Compose's refusal or for the difference of the models, if a drawn project can show either.
   let objection: String?
   let example: SampleProject
 
@@ -53,7 +53,8 @@ struct DeliberateDifference: CustomStringConvertible {
       "a fraction or a negative number as a count or a size", compose: "rounds it, or ignores it",
       "Write a whole number.", refusal: "without a fraction|from 0 on|permissions such as", service: "mem_limit: 1.5"),
     Self(
-      "an unknown key in an entry of `gpus`, or below `external`", compose: "ignores it", "Remove it.", refusal: "(gpus|external) has no key",
+      "an unknown key in an entry of `gpus`, or below `external`", compose: "ignores it", "Remove it.",
+      refusal: "(gpus|external) has no key",
       service: "gpus: [{cont: 1}]"),
     Self(
       "a `published` port that is no number", compose: "fails only when it starts the container", "Write a port.",
@@ -69,7 +70,13 @@ struct DeliberateDifference: CustomStringConvertible {
       "a volume whose name is one letter, as in `v:/data`", compose: "takes it for a drive of Windows",
       "It is the volume of that name.", refusal: nil, service: "volumes: ['v:/data']"),
     Self(
-      "`gpus: all` or a list of `build.ssh` in two files that are merged", compose: "refuses it", "It counts once.", refusal: nil,
+      "a variable that an override's list has twice, the second time as the earlier file has it",
+      compose: "takes the first of the two", "The last one counts, as in any other list.", refusal: nil,
+      objection: #"^nomadd:  \w+\.environment\.A = "last"; Compose: \w+\.environment\.A = "x=y"$"#,
+      service: "environment: [A=last]", ["compose.override.yaml": "services: {web: {environment: [A=x=y, A=last]}}"]),
+    Self(
+      "`gpus: all` or a list of `build.ssh` in two files that are merged", compose: "refuses it", "It counts once.",
+      refusal: nil,
       objection: #"cannot override services\.\w+\.(gpus|build\.ssh)"#, service: "gpus: all",
       ["compose.override.yaml": "services: {web: {gpus: all}}"]),
   ]

@@ -176,8 +176,8 @@ struct DrawnProject {
     if let entry = shape.entry.first { return "[\(value(entry, isWrong: isWrong))]" }
     if let member = shape.named.first { return "{\(pick(["back", "db"])): \(value(member, isWrong: isWrong))}" }
     let keys = shape.keys ?? [:]
-    // Compose cannot print every value of these two keys of a build.
-    let chosen = pick(keys.keys.sorted().filter { !$0.isOne(of: "ssh ulimits") })
+    // Compose cannot print every value of these keys of a build.
+    let chosen = pick(keys.keys.sorted().filter { !$0.isOne(of: "ssh ulimits additional_contexts") })
     let members = (shape.required + [chosen]).distinct.map {
       "\($0): " + value(keys[$0] ?? ComposeShape(), isWrong: isWrong && $0 == chosen)
     }

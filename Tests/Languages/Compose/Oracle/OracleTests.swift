@@ -41,10 +41,11 @@ struct OracleTests {
     }
     guard status == 0 else { return try outcome(of: output, by: \.objection, or: "Only Compose refuses") }
     let differences = ours.differences(from: ComposeModel(try JSONValue(parsing: Array(output.utf8))))
-    return differences.isEmpty ? .equal : .wrong(differences.joined(separator: "\n"))
+    guard !differences.isEmpty else { return .equal }
+    return try outcome(of: differences.joined(separator: "; "), by: \.objection, or: "The models differ")
   }
 
-  /// For a refusal by one side.
+  /// `message` is the refusal of one side, or how the models differ.
   private func outcome(of message: String, by pattern: (DeliberateDifference) -> String?, or fault: String) throws
     -> Outcome
   {
