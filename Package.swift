@@ -191,7 +191,10 @@ let package = Package(
     module("Simulators/Simulator", ["Agent", "Compose", "Discovery"], in: "Tools"),
     executable(
       "Bench/nomad-bench",
-      ["APIClient", "CAllocations", "CBench", "Discovery", "Harness", "Membership", "RPC", "Reactor", "Workload"],
+      [
+        "APIClient", "CAllocations", "CBench", "Discovery", "Harness", "Joining", "Membership", "RPC", "Reactor",
+        "Workload",
+      ],
       in: "Tools"),
     module("Build/Distribution", ["Product", "nomad-bench"], in: "Tools"),
     executable("Testing/nomad-fuzz", ["Flags", "Harness", "Region"], in: "Tools"),

@@ -1,12 +1,26 @@
 #cloud-config
-# User data that installs nomadd on a new host and joins a cluster. Fill in where the files of the release are, and a
-# token from `nomadd join-token client`.
+# User data for three servers that form a secure cluster by themselves, in any order. Give all three the same, and fill
+# in where the files of the release are, a secret from `nomadd secret`, and a DNS name or a cloud's tag that leads to
+# them. cloud-init-join.yaml adds a host to a running cluster with a token.
 #
-# Whatever runs on the host can read user data from the provider's metadata service. Use a token that is spent once the
-# hosts have joined (--uses) or that you can revoke (--group), and never one for servers on a host that runs tasks.
+# The secret grants full access to the cluster. User data can be read by everybody who may inspect the machines in the
+# provider's console or API, and by every process on the host that reaches the metadata service. So run no tasks on
+# these servers while the secret is valid, give clients the one from `nomadd secret --client`, and end both with
+# `nomadd rotate-ca` once no more hosts need them.
 runcmd:
   - |
     set -e
     export NOMADD_SOURCE='<release-url>'
     curl --fail --silent --show-error --location --retry 5 --output /root/install.sh "$NOMADD_SOURCE/install.sh"
-    echo '<join-token>' | sh /root/install.sh join -
+    sh /root/install.sh
+    install -m 600 /dev/stdin /etc/nomadd.d/cluster.secret <<'END'
+    <secret>
+    END
+    install -m 644 /dev/stdin /etc/nomadd.d/server.hcl <<'END'
+    server {
+      enabled          = true
+      bootstrap_expect = 3
+      retry_join       = ["<known-address>"]
+    }
+    END
+    systemctl enable --now nomadd

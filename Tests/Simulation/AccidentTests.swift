@@ -15,6 +15,7 @@ import Testing
   @Test(arguments: [
     (PlantedBug.joinLimitEndsMembers, UInt64(2)), (.movedVoterEvictsAnother, 26), (.formerAddressNotDialled, 29),
     (.ownAddressIsFinal, 155), (.restartForgetsFailed, 146), (.slowEntryHoldsUpAll, 10), (.idleClientStays, 42),
+    (.strangersAreAdmitted, 1),
   ])
   func `the scenario finds each fault that was once there`(plantedBug: PlantedBug, seed: UInt64) {
     #expect(!ScenarioResult.run(AccidentScenario(seed: seed, plantedBug: plantedBug)).violations.isEmpty)

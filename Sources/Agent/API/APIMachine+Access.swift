@@ -156,6 +156,9 @@ extension APISettings {
     if sender.isTask {
       throw APIFailure("without ACLs, tasks may only read what anonymous callers can read", status: 403)
     }
+    if operatorToken.isEmpty, let refusal = request.remote.host.localUserRefusal {
+      throw APIFailure(refusal, status: 403)
+    }
     throw APIFailure(
       operatorToken.isEmpty
         ? "not allowed from \(request.remote.host): run this on one of the servers, or set trusted_networks or "

@@ -75,6 +75,15 @@ public struct APIMachine: Sendable {
     }
   }
 
+  /// The allocation whose ephemeral disk a request for this path asks for; nil for any other path.
+  public static func allocation(whoseDiskIsAt path: String) -> AllocationID? {
+    let parts: [Substring] = path.split(separator: "/", omittingEmptySubsequences: false)
+    guard parts.count == 6, parts[..<4] == ["", "v1", "client", "allocation"], parts[5] == "snapshot" else {
+      return nil
+    }
+    return AllocationID(String(parts[4]))
+  }
+
   /// The ACL check for all requests that this agent handles locally. Throws if the caller lacks the route's permission.
   /// Returns false if the token is not resolved yet.
   private func isAllowed(_ route: Route, _ request: HTTPRequest, _ sender: Sender) throws(APIFailure) -> Bool {

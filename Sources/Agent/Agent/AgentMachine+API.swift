@@ -67,6 +67,7 @@ extension AgentMachine {
       }
     }
     exchanges.begin(id, acceptsGzip: request.acceptsGzip, logEntry: logEntry)
+    if let refusal = refusal(ofStranger: request) { return send(id, refusal) }
     route(id, request, sender(of: request))
   }
 
@@ -187,7 +188,7 @@ extension AgentMachine {
 
   mutating func respond(_ id: HTTPRequestID, _ context: APIContext, _ answer: APIAnswer) {
     // A failed join has status 200, so the audit log cannot take the outcome from the response.
-    if case .join(let join) = answer, join.joined == 0 {
+    if case .join(let join) = answer, join.joined == 0, join.admitted.isEmpty {
       audit.requests.end(.request(id)) { $0.setOutcome(.failed, because: "no server was joined") }
     }
     guard case .reply(let bytes) = answer, bytes.count > Self.largeReplyBytes else {

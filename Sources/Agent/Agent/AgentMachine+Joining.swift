@@ -41,6 +41,11 @@ extension AgentMachine {
     finishTokenUse(id, failure.map(JoinAcceptor.Outcome.failed) ?? .recorded)
   }
 
+  /// A valid management token, if this is a server that knows this secret to be none.
+  public mutating func managementToken(replacing secret: String) -> String? {
+    server?.inPlace { $0.managementToken(replacing: secret) }
+  }
+
   /// Completes `.storeCertificate`. `failure` is the error if the certificate could not be stored and loaded.
   public mutating func certificateStored(_ update: CertificateUpdate, failure: String?, at now: Moment) {
     self.now = now

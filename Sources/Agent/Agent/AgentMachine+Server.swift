@@ -120,6 +120,12 @@ extension AgentMachine {
       for failure in failures {
         effects.log.log(.warn, "agent.joiner", "failed to resolve a join entry", ["error": failure])
       }
+      // A client or a workstation that was turned away has no gossip port to dial.
+      let admitted: [SocketAddress] =
+        server?.withRegion(at: now, effects: &effects) { region, _ in region.admit(addresses) } ?? []
+      if admitted == addresses {
+        return answer(call, .join(JoinAnswer(joined: 0, errors: [], admitted: admitted.map { "\($0.host)" })))
+      }
       server?.withRegion(at: now, effects: &effects) { region, effects in
         region.join(call, addresses, effects: &effects)
       }

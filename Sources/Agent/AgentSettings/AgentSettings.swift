@@ -18,6 +18,8 @@ public struct AgentSettings: Sendable {
   /// How the HTTP port is secured; nil for plain HTTP.
   public var https: TLSHandshake?
   public var streams = StreamLimits()
+  /// The addresses of the host's interfaces when the agent started.
+  public var hostAddresses: [IPAddress] = []
   /// The source of `/v1/agent/host`; if nil, that endpoint returns an error.
   public var hostReport: HostReport?
   /// The minimum level that is printed. Log monitors may request a more verbose level.

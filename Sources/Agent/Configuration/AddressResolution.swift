@@ -182,9 +182,9 @@ struct AddressResolution {
     if case .v6 = address { bind = .address(.any6) }
     if !address.isPrivate, settings.boolean("tls.rpc") != true {
       settings.warn(
-        "this host has no private address, so the agent advertises the public address \(address); there is no TLS "
-          + "or access control, so let a firewall admit only your own hosts to its ports, or choose another "
-          + "address with --bind")
+        "this host has no private address, so the agent advertises the public address \(address); there is no TLS, "
+          + "so its traffic can be read on the way, and other public addresses are admitted only when they are named; "
+          + "a secret (nomadd secret) mends both")
     }
     return .address(address)
   }

@@ -8,7 +8,12 @@ extension Command {
     help: """
       Runs a Nomad agent: a server, a client, or both.
 
-      Set up a cluster with TLS and ACLs; each command has its own --help:
+      Form a cluster with TLS and ACLs, from one secret and in any order:
+        nomadd secret > cluster.secret      once; copy the file to each host
+        nomadd --server --bootstrap-expect 3 --retry-join 10.0.0.1 --secret-file cluster.secret
+        nomadd --client --servers 10.0.0.1 --secret-file cluster.secret
+
+      Or set up one host after the other; each command has its own --help:
         nomadd init --client                on the first host; prints the next line
         nomadd join <token>                 on every other host
         nomadd join-token client|server     another token
@@ -18,16 +23,17 @@ extension Command {
         nomadd env                          variables for the nomad CLI
         nomadd migrate check <folder>       whether the files of a Nomad cluster work here
 
-      Or run an agent without TLS and ACLs, to try it out:
+      Without a secret there are no TLS and no ACLs, and public addresses are turned away:
         nomadd --dev                        server and client in one process, in memory
-        nomadd --server --bootstrap-expect 3 --retry-join 10.0.0.1
-        nomadd --client --servers 10.0.0.1
       """,
     details: "Settings come from the --config files, in order, and then from the options, which override the files.",
-    dashes: "--", essentials: ["config", "server", "client", "bootstrap-expect", "retry-join", "servers"],
+    dashes: "--", essentials: ["config", "server", "client", "bootstrap-expect", "retry-join", "servers", "secret-file"],
     options: [
       Option(
         "config", .strings, "<path>", "File, or directory of *.hcl and *.json files. Repeatable; later files win."),
+      Option(
+        "secret-file", .string, "<file>",
+        "File with a secret of `nomadd secret`. Default: cluster.secret in the folder of the configuration"),
       Option("dev", help: "Development mode: server and client in one process on 127.0.0.1, in memory."),
     ] + agentSettings.map(\.value) + [
       Option(

@@ -122,6 +122,7 @@ extension AgentConfiguration {
   private mutating func completeAgent(_ host: HostFacts) {
     agent.api.name = name
     agent.api.region = region
+    agent.hostAddresses = host.interfaces.map(\.address)
     switch advertise.http {
     case .address(let address): agent.api.addresses = [address.host]
     case .name(let name, _): agent.api.ownNames.append(name)

@@ -8,7 +8,7 @@ extension AgentConfiguration {
     let registryLogins = driverOptions.last { $0.key == "docker.auth.config" }?.value
     let consul = client.rules.consul
     let keys = [tls.keyFile, client.rules.vault.tls.keyFile, consul.tls.keyFile, consul.tokenFile, registryLogins]
-    let candidates = configurationDirectories + state + [server.backup.directory] + keys
+    let candidates = configurationDirectories + state + [server.backup.directory, secretFile] + keys
     let paths =
       candidates.compactMap(\.self) + logFiles + unusedKeyFiles + loadedFiles.flatMap(Self.privatePaths(ofFile:))
     return Set(paths).filter { !$0.isEmpty }.sorted()

@@ -29,6 +29,12 @@ public struct AgentConfiguration: Sendable {
   public var developmentMode = false
   /// The files that were read, in merge order.
   public var loadedFiles: [String] = []
+  /// The values of `--config`.
+  public var configurationPaths: [String] = []
+  /// The value of `--secret-file`.
+  public var secretFile: String?
+  /// The other options of the command line, each as one word.
+  public var optionWords: [String] = []
   /// The absolute `data_dir`. Unless configured, it is nil in development mode, and if each enabled role has a
   /// directory of its own.
   public var dataDirectory: String?

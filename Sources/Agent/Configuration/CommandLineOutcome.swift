@@ -30,6 +30,11 @@ public func resolveCommandLine(
     var configuration = try AgentConfiguration(
       &settings, host: host, developmentMode: flags.bool("dev"), loadedFiles: files)
     configuration.dataDirectoryInFiles = dataDirectoryInFiles
+    configuration.configurationPaths = flags.strings("config")
+    configuration.secretFile = flags.ifGiven("secret-file", flags.string)
+    for name in Command.agent.options.map(\.name) where !["config", "secret-file"].contains(name) {
+      configuration.optionWords += flags.strings(name).map { "--\(name)=\($0)" }
+    }
     return .run(configuration, warnings: settings.warnings.map(\.text))
   } catch FlagError.help(let text) {
     return .printAndExit(text: text, status: 0)

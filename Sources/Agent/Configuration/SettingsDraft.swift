@@ -16,7 +16,7 @@ public struct SettingsDraft {
 
   /// The options of the agent that stand for settings; `add` reads them.
   public static var options: [Option] {
-    Command.agent.options.filter { !["config", "dev", "version", "acl-enabled"].contains($0.name) }
+    Command.agent.options.filter { !["config", "secret-file", "dev", "version", "acl-enabled"].contains($0.name) }
   }
 
   /// Adds the options that were given.

@@ -10,7 +10,12 @@ extension ClientMachine {
     }
   }
 
-  /// The addresses on which those allocations have ports.
+  /// Whether this allocation has ended here, and its disk is one that moves to its replacement.
+  public func hasMigratingDisk(of id: AllocationID) -> Bool {
+    core.allocations.machines[id].map { $0.hasEnded && $0.group.disk.migrates } ?? false
+  }
+
+  /// The addresses on which the allocations that have not ended have ports.
   public var portAddresses: Set<IPAddress> {
     var texts: Set<String> = []
     for machine in core.allocations.machines.values where !machine.hasEnded {

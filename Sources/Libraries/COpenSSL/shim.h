@@ -3,6 +3,7 @@
 #include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/kdf.h>
+#include <openssl/param_build.h>
 #include <openssl/pem.h>
 #include <openssl/rand.h>
 #include <openssl/rsa.h>
@@ -19,6 +20,40 @@ static inline int copenssl_get_tag(EVP_CIPHER_CTX *context, void *tag, int bytes
 }
 
 static inline EVP_PKEY *copenssl_generate_p256(void) { return EVP_EC_gen("P-256"); }
+
+// The P-256 key that follows from at least 40 random bytes, by the method of FIPS 186-5, A.2.1; NULL on failure.
+static inline EVP_PKEY *copenssl_derive_p256(const unsigned char *seed, int count) {
+  EVP_PKEY *key = NULL;
+  unsigned char encoded[65];
+  EC_GROUP *curve = EC_GROUP_new_by_curve_name(NID_X9_62_prime256v1);
+  EC_POINT *point = curve ? EC_POINT_new(curve) : NULL;
+  BIGNUM *modulus = curve ? BN_dup(EC_GROUP_get0_order(curve)) : NULL;
+  BIGNUM *scalar = BN_bin2bn(seed, count, NULL);
+  BN_CTX *scratch = BN_CTX_new();
+  OSSL_PARAM_BLD *builder = OSSL_PARAM_BLD_new();
+  OSSL_PARAM *parameters = NULL;
+  EVP_PKEY_CTX *context = EVP_PKEY_CTX_new_from_name(NULL, "EC", NULL);
+  if (point && modulus && scalar && scratch && builder && context && BN_sub_word(modulus, 1) &&
+      BN_nnmod(scalar, scalar, modulus, scratch) && BN_add_word(scalar, 1) &&
+      EC_POINT_mul(curve, point, scalar, NULL, NULL, scratch) &&
+      EC_POINT_point2oct(curve, point, POINT_CONVERSION_UNCOMPRESSED, encoded, sizeof encoded, scratch) &&
+      OSSL_PARAM_BLD_push_utf8_string(builder, "group", "prime256v1", 0) &&
+      OSSL_PARAM_BLD_push_BN(builder, "priv", scalar) &&
+      OSSL_PARAM_BLD_push_octet_string(builder, "pub", encoded, sizeof encoded) &&
+      (parameters = OSSL_PARAM_BLD_to_param(builder)) && EVP_PKEY_fromdata_init(context) == 1) {
+    EVP_PKEY_fromdata(context, &key, EVP_PKEY_KEYPAIR, parameters);
+  }
+  EVP_PKEY_CTX_free(context);
+  OSSL_PARAM_free(parameters);
+  OSSL_PARAM_BLD_free(builder);
+  BN_CTX_free(scratch);
+  BN_clear_free(scalar);
+  BN_free(modulus);
+  EC_POINT_free(point);
+  EC_GROUP_free(curve);
+  return key;
+}
+
 static inline void copenssl_free(void *memory) { OPENSSL_free(memory); }
 static inline int copenssl_reason(unsigned long error) { return ERR_GET_REASON(error); }
 

@@ -16,7 +16,8 @@ package struct CommandTLS: Equatable {
   /// Reads the files that the settings name. `setting` gets the name of an environment variable, and returns its value
   /// or that of the flag which overrides it. `list` returns the files below a directory.
   package init(
-    setting: (String) -> String, read: (String) throws(SystemError) -> [UInt8] = readFile,
+    setting: (String) -> String,
+    read: (String) throws(SystemError) -> [UInt8] = { path throws(SystemError) in try readFile(path) },
     list: (String) -> [String] = { listFiles(below: $0) }
   ) throws(SystemError) {
     self.init(serverName: setting("NOMAD_TLS_SERVER_NAME"))

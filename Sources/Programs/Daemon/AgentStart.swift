@@ -24,8 +24,11 @@ import Workload
 ///
 /// The steps are: read the configuration, lock the data directory, bind the ports, load the stored state and create the
 /// state machines. A failure is reported on standard error with status 1, and nothing is left half-started.
-/// `announcement` is printed once the agent listens.
-public func runAgent(arguments: [String], announcing announcement: String? = nil) -> Int32 {
+/// `announcement` is printed once the agent listens. `prepare` may set the host up, and return other arguments.
+public func runAgent(
+  arguments: [String], announcing announcement: String? = nil,
+  prepare: (AgentConfiguration) throws -> [String]? = { _ in nil }
+) -> Int32 {
   let resolve = { resolveCommandLine(arguments, host: .forAgent(arguments), version: ProgramVersion.text) }
   let reread = {
     resolveCommandLine(arguments, host: .forAgent(arguments), version: ProgramVersion.text, redactsErrors: true)
@@ -42,7 +45,8 @@ public func runAgent(arguments: [String], announcing announcement: String? = nil
     do { try printResult(text) } catch { return exitStatus(of: "nomadd", after: error) }
     return 0
   case .run(let configuration, let warnings):
-    do throws(StartFailure) {
+    do {
+      if let prepared = try prepare(configuration) { return runAgent(arguments: prepared) }
       if configuration.isServer, configuration.serverDirectory != nil {
         try ServerSecrets(configuration).requireNoUnfinishedRestore()
         if let reason = try ServerSecrets(configuration).reasonToStayOut {
@@ -159,6 +163,9 @@ struct AgentStart {
     network.tls = certificates?.context
     try listen(network, resolved)
     var effects = Effects(seed: seed, logLevelMin: configuration.log.level ?? .error)
+    if !LocalUsers.separate(on: network, configuration, probing: resolved.bindHTTP[0]) {
+      effects.log.log(.warn, "agent", "the kernel does not tell who owns a socket, so all local users are trusted")
+    }
     for warning in quarantineWarnings { effects.log.log(.warn, "agent", warning) }
     if let warning = platform.warning { effects.log.log(.warn, "client", warning) }
     var opened = configuration.isServer ? try ServerRepair.open(configuration, resolved) : nil
@@ -193,6 +200,9 @@ struct AgentStart {
     try shell.startDiscovery(at: resolved.bindHTTP.first?.host ?? .loopback)
     shell.agent.enrollment = membership.machines
     logStartupBanner(resolved, &shell.agent.effects.log)
+    if configuration.isServer, certificates?.certificate.isFromSecret == true {
+      shell.directoryOfKeptToken = SetUpDirectory(loadedBy: configuration)
+    }
     if let certificates {
       shell.keyName = certificates.certificate.publicKey.name
       shell.logAndWatchExpiry(certificates)
@@ -206,8 +216,8 @@ struct AgentStart {
     if !configuration.tls.rpc, !configuration.acl.isEnabled {
       shell.agent.effects.log.log(
         .warn, "agent",
-        "this agent has no TLS and no ACLs, so anyone who reaches its ports can run jobs; "
-          + "`nomadd init` sets up both")
+        "this agent has no TLS and no ACLs, so it trusts the private network and turns public addresses away; "
+          + "a secret of `nomadd secret`, or `nomadd init`, sets up both")
     }
     let watch = watchAddresses(shell)
     let waiting = DelayedCall(on: loop, after: Self.clientReadyTimeout) { [unowned shell] in shell.reportWaiting() }
@@ -468,14 +478,22 @@ struct AgentStart {
       return log.log(.info, "agent", "started", ["version": ProgramVersion.own, "data": data])
     }
     let roles = [configuration.isServer ? "server" : nil, configuration.isClient ? "client" : nil]
-    let ports = configuration.isServer ? "   RPC: \(resolved.advertiseRPC)   Serf: \(resolved.advertiseSerf)" : ""
+    func ports(_ http: [SocketAddress], _ rpc: SocketAddress, _ serf: SocketAddress) -> String {
+      "HTTP: \(http.map(\.description).joined(separator: " "))"
+        + (configuration.isServer ? "   RPC: \(rpc)   Serf: \(serf)" : "")
+    }
+    let admitted: String =
+      configuration.tls.http && configuration.tls.rpc
+      ? "any address, with TLS" : "private addresses, members and named hosts, wherever there is no TLS"
     printText(
       """
       ==> \(ProgramVersion.text)
            Role: \(roles.compactMap { $0 }.joined(separator: ", "))
            Name: \(configuration.name)   Region: \(configuration.region) (DC: \(configuration.datacenter))
            Data: \(data)
-           HTTP: \(resolved.advertiseHTTP)\(ports)
+        Listens: \(ports(resolved.bindHTTP, resolved.bindRPC, resolved.bindSerf))
+      Announces: \(ports([resolved.advertiseHTTP], resolved.advertiseRPC, resolved.advertiseSerf))
+         Admits: \(admitted)
       \(announcement ?? "")==> Nomad agent started! Log data will stream in below:
 
       """, to: STDOUT_FILENO)

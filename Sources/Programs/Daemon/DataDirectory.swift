@@ -28,11 +28,7 @@ package final class DataDirectory {
     descriptor = unsafe open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard descriptor >= 0 else { throw Self.failure("open", path) }
     // If the file system cannot lock directories, the server's and the client's own locks still apply.
-    if Self.failsToLock(descriptor) {
-      throw StartFailure(
-        sentence: "another agent is already running on \(path); one agent can be both --server and --client, and a "
-          + "second one needs its own --data-dir and ports")
-    }
+    if Self.failsToLock(descriptor) { throw StartFailure(sentence: Self.refusal(ofUsed: path)) }
     var status = stat()
     if geteuid() == 0, unsafe fstat(descriptor, &status) == 0, status.st_uid != 0 {
       warnings.append(
@@ -47,6 +43,12 @@ package final class DataDirectory {
       warnings.append(
         "\(path) also holds a server's state, and its cluster may be missing it; add --server to run both roles")
     }
+  }
+
+  /// Why a second agent does not start on the directory.
+  package static func refusal(ofUsed path: String) -> String {
+    "another agent is already running on \(path); one agent can be both --server and --client, and a second one needs "
+      + "its own --data-dir and ports"
   }
 
   /// Takes the lock, or returns true if another agent holds it. Retries, because `isInUse` also holds the lock briefly.

@@ -20,7 +20,7 @@ extension HostFacts {
   package func has(_ address: IPAddress) -> Bool { interfaces.contains { $0.address == address } }
 
   /// The user's default data directory. The user database is only a fallback, because a lookup may need the network.
-  private static var defaultDataDirectory: String? {
+  package static var defaultDataDirectory: String? {
     let environment = ProcessEnvironment.all
     return dataDirectory(
       isRoot: geteuid() == 0, stateHome: environment["XDG_STATE_HOME"], home: environment["HOME"])

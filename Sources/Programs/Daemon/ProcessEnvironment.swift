@@ -4,7 +4,7 @@ import Workload
 /// The environment variables this agent reads.
 package enum ProcessEnvironment {
   /// Only the variables of systemd's notification and watchdog protocol.
-  static var systemdVariables: [String: String] {
+  package static var systemdVariables: [String: String] {
     var result: [String: String] = [:]
     for name in ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"] {
       if let value = unsafe getenv(name) { result[name] = unsafe String(cString: value) }

@@ -89,7 +89,8 @@ extension ServerSecrets {
     guard entries.count <= 1 else { throw FlagError.misuse("name at most one provider=, exec= or file=") }
     let hosts = try addresses.filter { !entries.contains($0) }.map { try HostAndPort($0, defaultPort: usual) }
     let endpoints = addresses.isEmpty ? [configuration.advertise.rpc] : hosts
-    let isBound = needsNoLeader && hasFormed && !SmallFile.exists(usesFile.path)
+    // A cluster that a secret makes has no first server.
+    let isBound = needsNoLeader && (hasFormed || authority.isFromSecret) && !SmallFile.exists(usesFile.path)
     let server = isBound ? try configuration.serverIdentity()?.id : nil
     let expiry = WallTime(unixNanoseconds: Loop.wallNow().unixNanoseconds + life.nanoseconds)
     return try authority.token(

@@ -97,8 +97,17 @@ public func runServicePreparation(arguments: [String]) -> Int32 {
   var runsTasks = PackagedService.mayRunTasks
   if case .run(let given, _) = resolveCommandLine(arguments, host: .forAgent(arguments), version: "") {
     runsTasks = given.isClient
+    var mayHavePrivateNetwork: Bool = given.server.privateNetwork != nil
+    do {
+      let start: SecretStart? = try SecretStart(given, usesService: true)
+      mayHavePrivateNetwork = mayHavePrivateNetwork || start != nil && given.privateRange == nil
+      // A confined server could not write its files. A client is not confined, and may have to wait for its servers.
+      if given.isServer { _ = try start?.run() }
+    } catch {
+      return exitStatus(of: "nomadd", after: error)
+    }
     // The unit does not let the agent load modules. It reports this one if it is needed and missing.
-    if runsTasks, given.server.privateNetwork != nil { ProgramCall(["modprobe", "br_netfilter"]) }
+    if runsTasks, mayHavePrivateNetwork { ProgramCall(["modprobe", "br_netfilter"]) }
   }
   do { try PackagedService(runsTasks: runsTasks).prepare() } catch { return exitStatus(of: "nomadd", after: error) }
   return 0

@@ -20,7 +20,8 @@ extension Command {
 
       It first lists the hosts that will get the new CA, and asks. After a compromise, check the list: anyone with the \
       old CA's key can impersonate any host, but cannot present that host's key. Hosts that are not on the list \
-      are excluded until they run `nomadd join`. All join tokens are revoked.
+      are excluded until they run `nomadd join`. All join tokens are revoked, and so is a secret that has made the \
+      cluster.
 
       If it is interrupted, run it again on the same server.
       """, dashes: "--",
@@ -113,6 +114,14 @@ private struct RotateCommand {
     // `--prepare` distributes no key, so hosts that are merely unreachable need not be excluded yet.
     let absent = flags.bool("prepare") ? [] : list.exclusions
     let named = before + flags.strings("without") + list.excludedKeys
+    let endsSecret: Bool = current.isFromSecret && !flags.bool("prepare")
+    var gossipFailure: StartFailure?
+    if endsSecret {
+      let retirement = SecretRetirement(
+        authority: current, directory: try SetUpDirectory(flags), configuration: configuration)
+      for region in Set(list.included.map(\.region)).sorted() { try retirement.replaceFirstToken(of: region) }
+      gossipFailure = try retirement.replaceFirstGossipKey()
+    }
     var authority = current
     if let shared, !flags.bool("prepare") {
       // Hosts trust only a few CAs at once, so repeated interruptions must not pile them up.
@@ -129,6 +138,12 @@ private struct RotateCommand {
     }
     try planFile.remove()
     report(outcome)
+    if let gossipFailure { throw gossipFailure }
+    guard endsSecret else { return }
+    printProgress(
+      "==> The cluster's secret has no power any more, so remove it from the hosts and their user data. The management\n"
+        + "    token and the gossip key that followed from it are replaced; `nomadd env` prints the new token.\n"
+        + "    From now on, add hosts with `nomadd join-token` here and `nomadd join` there.")
   }
 
   // MARK: Steps

@@ -17,7 +17,8 @@ extension SetUp {
     if let range = try flags.ifGiven("private-network", flags.string) ?? configuration().privateRange {
       return try usePrivateNetwork(range)
     }
-    guard geteuid() == 0, try !ResolvedAddresses(configuration()).advertiseHTTP.host.isLoopback else {
+    let given: AgentConfiguration = try configuration()
+    guard geteuid() == 0, try given.awaitsAddress || !ResolvedAddresses(given).advertiseHTTP.host.isLoopback else {
       printNote("Tasks get no private network, which needs root and an address other than loopback.")
       return try usePrivateNetwork("")
     }
@@ -39,7 +40,8 @@ extension SetUp {
       throw StartFailure(
         sentence: "the private network \(network) collides with this host's route to \(route). Choose another range "
           + "with `nomadd init --private-network \(free?.description ?? "RANGE")`, or none with `off`. In a running "
-          + "cluster, do that on each server, and repeat `nomadd join` on each client")
+          + "cluster, do that on each server, and repeat `nomadd join` on each client. With a secret, set "
+          + "private_network in the configuration of each server")
     }
     guard given.isClient else { return }
     if let reason = PrivateHost.unavailableReason {

@@ -67,10 +67,10 @@ extension SetUp {
     } else if hidingArguments {
       commandLock?.unlock()
       printText(text, to: STDOUT_FILENO)
-      throw replaceProcess(arguments: [CommandLine.arguments[0], "--config", directory.path])
+      throw replaceProcess(arguments: [CommandLine.arguments[0]] + directory.agentArguments)
     } else {
       commandLock?.unlock()
-      return runAgent(arguments: ["--config", directory.path], announcing: text)
+      return runAgent(arguments: directory.agentArguments, announcing: text)
     }
     if !isQuiet { try printResult(text + "==> " + closingLine) }
     return 0

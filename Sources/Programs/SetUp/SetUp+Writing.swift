@@ -37,7 +37,9 @@ extension SetUp {
     try update(secrets.authorityFile.path, to: authority.pem, mode: 0o600, .agent)
     try makeConfigurationDirectories()
     if directory.managementSecret != managementSecret {
-      try writer().write(managementSecret + "\n", to: directory.managementToken, mode: 0o600, .operator)
+      // The agent replaces a token that ends with the secret.
+      let reader: SetUpWriter.Reader = authority.isFromSecret ? .agent : .operator
+      try writer().write(managementSecret + "\n", to: directory.managementToken, mode: 0o600, reader)
     }
     if let certificate { try install(key: key, certificate: certificate, trusting: authority.trusted) }
     // The agent was paused, so this command may have created files in its directory as root.

@@ -47,10 +47,15 @@ struct SetUp {
   /// A clock that shows an earlier year is wrong, since this program did not exist then.
   private static let earliestYear = 2026
 
-  init(_ flags: Flags, as role: PeerIdentity.Role) throws {
+  /// For an agent that sets itself up with a secret, which has no options besides those of its own start.
+  init(_ directory: SetUpDirectory, as role: PeerIdentity.Role, usesService: Bool) throws {
+    try self.init(Flags(["--config", directory.path], of: .initialize), as: role, forService: usesService)
+  }
+
+  init(_ flags: Flags, as role: PeerIdentity.Role, forService: Bool = false) throws {
     self.flags = flags
     directory = try SetUpDirectory(flags)
-    usesService = !flags.isGiven("config") && !flags.isGiven("data-dir") && PackagedService.isInstalled
+    usesService = forService || !flags.isGiven("config") && !flags.isGiven("data-dir") && PackagedService.isInstalled
     if usesService, geteuid() != 0 {
       throw StartFailure(
         sentence: "setting up the service needs root; use sudo, or name directories with --config and --data-dir")
@@ -120,7 +125,7 @@ struct SetUp {
   }
 
   /// Whether `init` or `join` has finished on this host before.
-  var isComplete: Bool { SmallFile.exists(directory.secureFilePath) }
+  var isComplete: Bool { directory.isComplete }
 
   /// Resolves the configuration directory as if the drafts were written. With `last`, the drafts override other files.
   func configuration(last: Bool = false) throws(StartFailure) -> AgentConfiguration {
@@ -129,7 +134,7 @@ struct SetUp {
     let drafts = [SetUpDirectory.optionsName: texts[0], SetUpDirectory.secureName: texts[1]]
     let overrides = last ? ["--config", directory.secureFilePath, "--config", directory.options] : []
     let result = try SetUpDirectory.resolve(
-      ["--config", directory.path] + overrides, files: DraftedFiles(drafts, in: directory.path, over: DiskFiles()))
+      directory.agentArguments + overrides, files: DraftedFiles(drafts, in: directory.path, over: DiskFiles()))
     cache.configurations[texts] = result
     return result
   }

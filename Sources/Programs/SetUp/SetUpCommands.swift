@@ -107,8 +107,8 @@ extension Command {
       """, dashes: "--", options: [directory, data])
 }
 
-/// Runs `init`, `join`, `rebuild`, `join-token`, `rotate-ca`, `browser-ca` or `env`, whichever `words` begin with;
-/// returns the exit status, or nil for any other command.
+/// Runs `init`, `join`, `rebuild`, `secret`, `join-token`, `rotate-ca`, `browser-ca` or `env`, whichever `words` begin
+/// with; returns the exit status, or nil for any other command.
 public func runSetUp(arguments words: ArraySlice<String>) -> Int32? {
   do {
     switch words.first {
@@ -119,6 +119,7 @@ public func runSetUp(arguments words: ArraySlice<String>) -> Int32? {
       var command = try JoinCommand(Flags(words.dropFirst(), of: .join))
       return try command.run()
     case "rebuild": return try RebuildCommand(Flags(words.dropFirst(), of: .rebuild)).run()
+    case "secret": try printSecret(Flags(words.dropFirst(), of: .secret))
     case "join-token": try printToken(Flags(words.dropFirst(), of: .joinToken))
     case "rotate-ca": try rotateAuthority(Flags(words.dropFirst(), of: .rotateAuthority))
     case "browser-ca": try printBrowserAuthority(Flags(words.dropFirst(), of: .browserAuthority))

@@ -1,3 +1,4 @@
+import APIClient
 import Base
 import Configuration
 import Crypto
@@ -10,10 +11,7 @@ import Joining
 extension SetUpDirectory {
   /// Uses the directory that `--config` names, or the user's default.
   init(_ flags: Flags) throws(StartFailure) {
-    let environment = ProcessEnvironment.all
-    let usual = SetUpFiles.directory(
-      isRoot: geteuid() == 0, configHome: environment["XDG_CONFIG_HOME"], home: environment["HOME"])
-    guard let given = flags.ifGiven("config", flags.string) ?? usual, !given.isEmpty else {
+    guard let given = flags.ifGiven("config", flags.string) ?? Self.usual?.path, !given.isEmpty else {
       throw StartFailure(sentence: "there is no directory for the configuration; name one with --config")
     }
     self.init(path: given.absolute)
@@ -31,7 +29,7 @@ extension SetUpDirectory {
           : "\(path) cannot be read; run this as the user who set the agent up, perhaps with sudo")
     }
     let data = flags.ifGiven("data-dir", flags.string).map { ["--data-dir", $0.absolute] } ?? []
-    return try Self.resolve(["--config", path] + data, files: DiskFiles())
+    return try Self.resolve(agentArguments + data, files: DiskFiles())
   }
 
   static func resolve(_ words: [String], files: some ConfigurationFiles) throws(StartFailure) -> AgentConfiguration {
@@ -49,6 +47,14 @@ extension AgentConfiguration {
     var address = bound.first { $0.host.isUnspecified || $0.host.isLoopback } ?? bound[0]
     if address.host.isUnspecified { address.host = .loopback }
     return address
+  }
+
+  /// A client of the HTTP API of this host's agent.
+  func localClient(token: String) throws -> APIClient {
+    let variables = Dictionary(try commandEnvironment().map { ($0.name, $0.value) }) { $1 }
+    return try APIClient(
+      address: Address(variables["NOMAD_ADDR"] ?? ""), token: token, transport: exchangeOverTCP,
+      tls: CommandTLS(setting: { variables[$0] ?? "" }))
   }
 
   /// The environment variables that point the CLI on this host at the agent.

@@ -26,4 +26,4 @@ if words.first == "task-input-guard" { exit(runInputGuard(arguments: words.dropF
 // `runSetUp` returns nil unless the arguments name a setup command, such as `init` or `join`. `_exit` skips the exit
 // handlers, which would free OpenSSL's state while another thread may still use it. The agent has no buffered output to
 // flush.
-_exit(runSetUp(arguments: words) ?? runAgent(arguments: Array(words)))
+_exit(runSetUp(arguments: words) ?? runAgent(arguments: Array(words), prepare: applySecret))

@@ -46,6 +46,12 @@ extension GossipMachine {
     if owns(id) { count(\.streamsAccepted) }
   }
 
+  /// Answers an inbound stream with an error instead of reading it. Gossip must not be encrypted.
+  public static func refuse(_ id: ConnectionID, because reason: String, effects: inout Effects) {
+    effects.outbox.send(id) { ErrorMessage.encode(reason, into: &$0) }
+    effects.outbox.close(id)
+  }
+
   /// The largest inbound stream of the host that holds most. A stream proves the gossip key only with its last byte, so
   /// refusing newcomers instead would let anybody keep the members out.
   private func largestInboundStream(by amount: (GossipStream) -> Int) -> ConnectionID? {
@@ -223,6 +229,11 @@ extension GossipMachine {
         reason == .undecryptable ? .undecryptable : .malformed, reason.text, from: stream.peer, at: now,
         effects: &effects)
       if stream.role == .inbound {
+        if [.undecryptable, .encryptedWithoutKey].contains(reason) {
+          lastKeyMismatch = (stream.peer.host, true, now)
+        } else if reason == .notEncrypted, stream.reader.buffer.first == GossipMessageKind.pushPull.rawValue {
+          lastKeyMismatch = (stream.peer.host, false, now)
+        }
         sendError(reason.text, on: stream, effects: &effects)
       } else {
         effects.outbox.close(stream.id)

@@ -2,7 +2,7 @@ import Base
 import Crypto
 import Records
 
-/// The CA of a cluster that `nomadd init` made, and the secrets derived from its key. Every server has a copy.
+/// The CA of a cluster that `nomadd init` or a secret made, and the secrets derived from its key. Every server has it.
 public struct ClusterAuthority: Hashable, Sendable {
   /// The certificate and private key of the CA that signs certificates and tokens.
   public internal(set) var authority: CertificateAuthority
@@ -46,7 +46,7 @@ public struct ClusterAuthority: Hashable, Sendable {
   public func signInSecret() throws(CryptoError) -> String { try secret(for: "first sign-in") }
 
   private func secret(for purpose: String) throws(CryptoError) -> String {
-    let bytes = try key(for: purpose)
+    let bytes = try key(for: purpose, in: region)
     return RecordID<Self>(high: bytes.bytes.uint64(at: 0), low: bytes.bytes.uint64(at: 8)).description
   }
 
@@ -89,10 +89,12 @@ public struct ClusterAuthority: Hashable, Sendable {
 
   func secret(of terms: JoinToken.Terms, boundTo server: String? = nil) throws(CryptoError) -> [UInt8] {
     let message = terms.bytes + Array((server ?? "").utf8)
-    return Array(try code(of: message, key: key(for: "join")).prefix(JoinToken.secretBytes))
+    // A client's secret is derived without an agent, and so without knowing the region.
+    let joinKey: [UInt8] = try key(for: "join", in: terms == .ofClientSecret ? "" : region)
+    return Array(try code(of: message, key: joinKey).prefix(JoinToken.secretBytes))
   }
 
-  private func key(for purpose: String) throws(CryptoError) -> [UInt8] {
+  func key(for purpose: String, in region: String) throws(CryptoError) -> [UInt8] {
     guard let key = Digest.sha256.deriveKey(from: authority.key.der, purpose: "nomadd \(purpose) 1 \(region)") else {
       throw CryptoError("OpenSSL cannot derive a key")
     }
@@ -104,7 +106,7 @@ public struct ClusterAuthority: Hashable, Sendable {
     WallTime(unixNanoseconds: now.unixNanoseconds - clockTolerance.nanoseconds)
   }
 
-  private static func random(_ count: Int) throws(CryptoError) -> [UInt8] {
+  static func random(_ count: Int) throws(CryptoError) -> [UInt8] {
     guard let bytes = SecureRandom.bytes(count) else { throw CryptoError("cannot read random bytes from the system") }
     return bytes
   }

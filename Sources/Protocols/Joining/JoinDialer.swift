@@ -167,7 +167,10 @@ public struct JoinDialer: Sendable {
     case .tls(.untrusted(let reason), _):
       hasMetUntrustedPeer = true
       let sentence =
-        if case .token = credential {
+        if case .token(let token) = credential, token.terms == .ofClientSecret {
+          "it has another secret than this host, or `nomadd rotate-ca` has ended this one, and `nomadd join` with a "
+            + "token adds hosts: \(reason); nothing was sent to it"
+        } else if case .token = credential {
           "it is not a server of the cluster that the token names, or the token was changed or is from before "
             + "`nomadd rotate-ca`: \(reason); nothing was sent to it"
         } else {
@@ -177,8 +180,8 @@ public struct JoinDialer: Sendable {
       tryNextServer(sentence, isRetryable: false, at: now, &effects)
     case .finished, .reset, .tls(.hungUp, _), .tls(.notTLS, _):
       tryNextServer(
-        "it hung up; only servers that `nomadd init` or `nomadd join` has set up admit hosts, on their RPC port",
-        isRetryable: true, at: now, &effects)
+        "it hung up; only servers that `nomadd init` or `nomadd join` has set up admit hosts, on their RPC port, and "
+          + "those that were started with a secret", isRetryable: true, at: now, &effects)
     case .tls(.timedOut, _):
       tryNextServer("it does not answer; check the address and firewalls", isRetryable: true, at: now, &effects)
     case .tls(let failure, _): tryNextServer("\(failure); check the address", isRetryable: false, at: now, &effects)

@@ -146,6 +146,11 @@ public struct MembershipMachine {
     gossip.handleAccepted(id, from: peer, at: now, effects: &effects)
   }
 
+  /// Answers an inbound stream with an error instead of reading it. Gossip must not be encrypted.
+  public static func refuse(_ id: ConnectionID, because reason: String, effects: inout Effects) {
+    GossipMachine.refuse(id, because: reason, effects: &effects)
+  }
+
   /// One of our dials has succeeded: sends the state or ping that it was made for.
   public mutating func handleConnected(_ id: ConnectionID, at now: Instant, effects: inout Effects) {
     gossip.handleConnected(id, at: now, above: &serf, effects: &effects)

@@ -50,13 +50,15 @@ extension RaftMachine {
 
   /// Stands for election without waiting for the election timeout, because the cluster was just bootstrapped and cannot
   /// have a leader. Servers that do this at the same time take turns by ID, so that normally the first one wins
-  /// unopposed.
-  mutating func campaign(at now: Instant, effects: inout Effects) {
+  /// unopposed. `answerTime` is how long the servers have just taken for one exchange.
+  mutating func campaign(answerTime: Interval = .zero, at now: Instant, effects: inout Effects) {
     guard role == .follower, leader == nil, mayCampaign, !isHalted else { return }
     let rank = configurationHistory.latest.servers.reduce(0) { $0 + ($1.isVoter && $1.id < configuration.id ? 1 : 0) }
     shortElectionsUntil = now + timings.heartbeatTimeout * 2
+    // A turn must cover a new connection, its handshake, the pre-votes, and the way of the request for votes.
+    shortRoundMin = min(answerTime * 4, timings.heartbeatTimeout * 2)
     // The rank is capped at 8 turns, so a server that waits 16 comes well after all others.
-    electionDeadline = now + timings.campaignStagger * (campaignsLast ? 16 : min(rank, 8))
+    electionDeadline = now + max(timings.campaignStagger, shortRoundMin) * (campaignsLast ? 16 : min(rank, 8))
     if rank == 0, !campaignsLast { electionTimeout(at: now, effects: &effects) }
   }
 
@@ -74,6 +76,7 @@ extension RaftMachine {
     effects.log.log(.warn, "nomad.raft", "leader refuses connections, starting election early", ["leader": address])
     setLeader(nil)
     shortElectionsUntil = now + timings.heartbeatTimeout
+    shortRoundMin = .zero
     presumesPreVotesFrom = electionDeadline
     let wait = campaignsLast ? timings.heartbeatTimeout : .zero
     electionDeadline = now + wait + effects.random.interval(.zero, timings.campaignStagger)
@@ -117,7 +120,7 @@ extension RaftMachine {
 
   private mutating func setRoundDeadline(at now: Instant, effects: inout Effects) {
     var length = adaptiveTiming.electionTimeout
-    if let early = shortElectionsUntil, now < early { length = timings.campaignStagger }
+    if let early = shortElectionsUntil, now < early { length = max(timings.campaignStagger, shortRoundMin) }
     electionDeadline = now + effects.random.interval(length, length + (timings.timeoutSpread ?? length))
   }
 

@@ -43,6 +43,8 @@ struct RaftMachine {
   var leadership = Replication()
   /// Election rounds are short until this time, after bootstrap or after the leader was found to be gone.
   var shortElectionsUntil: Instant?
+  /// How long such a round lasts at least, by the time that the servers have needed to agree on the first quorum.
+  var shortRoundMin: Interval = .zero
   /// Addresses of servers that closed the connection on a pre-vote, as older versions do.
   var peersWithoutPreVote: Set<String> = []
   /// When our own timer would have expired if we had not found the leader gone. Until then, servers without pre-votes

@@ -99,8 +99,8 @@ public struct RaftNode {
 
   /// Stands for election now instead of after the election timeout, with an ordinary pre-vote. Call it on all servers
   /// of a cluster that was just bootstrapped; they take turns by ID. Has no effect while a leader is known.
-  public mutating func campaign(at now: Instant, effects: inout Effects) {
-    machine.campaign(at: now, effects: &effects)
+  public mutating func campaign(answerTime: Interval = .zero, at now: Instant, effects: inout Effects) {
+    machine.campaign(answerTime: answerTime, at: now, effects: &effects)
     processPendingMessages(at: now, effects: &effects)
   }
 

@@ -84,6 +84,8 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   case slowEntryHoldsUpAll
   /// A client without tasks does not follow its configuration to a rebuilt cluster.
   case idleClientStays
+  /// A server without TLS admits every address.
+  case strangersAreAdmitted
 
   // Bugs in running jobs, one of each kind.
 
@@ -127,7 +129,7 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   /// The bugs found by the simulation of accidents with addresses.
   package static let ofAccidents: [PlantedBug] = [
     .joinLimitEndsMembers, .movedVoterEvictsAnother, .formerAddressNotDialled, .ownAddressIsFinal,
-    .restartForgetsFailed, .slowEntryHoldsUpAll, .idleClientStays,
+    .restartForgetsFailed, .slowEntryHoldsUpAll, .idleClientStays, .strangersAreAdmitted,
   ]
   /// The bugs found by the simulation of moves, restores and pushes.
   package static let ofData: [PlantedBug] = [

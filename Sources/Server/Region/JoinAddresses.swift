@@ -165,7 +165,8 @@ extension JoinOutcome {
     case .refused(let text):
       switch JoinRefusalCode(text) {
       case .encryptionMismatch:
-        "\(address): \(text); give all servers the same encrypt key (a stored serf.keyring overrides the setting)"
+        "\(address): \(text); it has another secret than this server, or only one of them has any. Give all servers "
+          + "the same cluster.secret, or the same encrypt key (a stored serf.keyring overrides the setting)"
       case .includesRemedy: "\(address): \(text)"
       case .other: "\(address): \(text); check that a server runs there: \(useGossipPort)"
       }

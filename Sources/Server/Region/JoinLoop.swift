@@ -79,6 +79,8 @@ public struct JoinLoop: Sendable {
   private var hasJoinedTarget = false
   /// `retry_max` and `start_join` end only a server that has never had company, and is not in its own list.
   private var mayGiveUp = true
+  /// The next round looks the entries up, even if nothing is missing.
+  private var isLookupWanted: Bool = false
   private var fastRetrySince: Instant
   private var delay = Self.firstDelay
   private var lastFailure = "no address has answered"
@@ -161,7 +163,8 @@ public struct JoinLoop: Sendable {
     if targets.isEmpty, !situation.isRegionComplete { targets = addresses.all }
     let isSettled =
       situation.isRegionComplete && hasSucceeded && areAllResolved && targets.allSatisfy(addresses.hasAnswered)
-      && situation.missing.isEmpty
+      && situation.missing.isEmpty && !isLookupWanted
+    isLookupWanted = false
     var lookups: [Directive] = []
     for position in entries.indices where !isSettled && !entries[position].isPending {
       entries[position].isPending = true
@@ -216,6 +219,9 @@ public struct JoinLoop: Sendable {
     deadline = now
     outdatedDials = dialing
   }
+
+  /// Has the next round look the entries up. It comes no sooner for that, because strangers can cause this.
+  mutating func lookUpAgain() { isLookupWanted = true }
 
   /// Resets the backoff, so that the next round starts soon. Called when a member fails or the leader is lost.
   mutating func retrySoon(at now: Instant) {

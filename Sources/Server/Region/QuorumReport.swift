@@ -104,7 +104,14 @@ extension RegionMachine {
       if let failure = joins.failure(among: unreachedAddresses, includingUnreachable: isNotJoined) {
         report.remarks += " Joining fails: \(failure)."
       }
+      for note in notesOnStrangers { report.remarks += " " + note }
       report.remedy = bootstrapRemedy
+      if let conflict = addressConflict {
+        if bootstrap.bootstrapStatus != .ready { report.remarks += " The servers cannot meet: \(conflict)." }
+        report.remedy =
+          "Give each server an address at which the others reach it, with --advertise or with advertise.serf and "
+          + "advertise.rpc, and restart it. A host name there may lead to loopback by /etc/hosts."
+      }
       if report.lacksOnlyServers || bootstrap.bootstrapStatus == .waitsForLeader {
         report.addOtherRegions(in: directory, listed: joins.loop.listed)
       }
@@ -188,6 +195,8 @@ extension RegionMachine {
         + "and recover the one with the highest term and index. "
         + "If no data is left, run 'nomadd rebuild' on an empty host."
     case .waitsForLeader: "Set bootstrap_expect, or join a cluster that has a leader."
+    case .ready where !bootstrap.failureReasons.isEmpty:
+      "If this lasts, check that the servers reach each other's RPC port at the address of advertise.serf."
     case .leftToPeer, .ready, .finished: ""
     }
   }

@@ -63,6 +63,8 @@ public struct RegionConfiguration: Sendable {
   public var upgradeVersion: String = ""
   /// Which addresses to join, and how often to retry.
   public var join = JoinLoop.Configuration()
+  /// The setting `trusted_networks`.
+  public var trustedNetworks: [IPNetwork] = []
   /// Nil: gossip is not encrypted.
   public var keyring: GossipKeyring?
 

@@ -69,7 +69,9 @@ extension RegionMachine {
     bootstrap.directives.removeAll(keepingCapacity: true)
     for directive in directives {
       switch directive {
-      case .persist(let record): events.append(.persistBootstrap(record))
+      case .persist(let record):
+        if record.promise?.isDecided == false { promisedAt = now.instant }
+        events.append(.persistBootstrap(record))
       case .call(let id, let server, let request): sendBootstrapRequest(id, server, request, &effects)
       case .reply(let token, let reply): events.append(.bootstrapReply(token, reply))
       case .bootstrap(let servers, _): writeFirstConfiguration(servers, &effects)
@@ -103,7 +105,7 @@ extension RegionMachine {
         servers.map { RaftServer(id: $0.id, address: $0.address) },
         cluster: bootstrap.promisedCluster ?? effects.random.uuid(), at: now.instant, effects: &effects)
       // Every member may campaign. They take turns by ID, and only one that has the configuration can win.
-      raft.campaign(at: now.instant, effects: &effects)
+      raft.campaign(answerTime: now.instant - (promisedAt ?? now.instant), at: now.instant, effects: &effects)
     } catch {
       effects.log.log(.error, "nomad", "failed to bootstrap cluster", ["error": error.text])
     }
@@ -146,10 +148,39 @@ extension RegionMachine {
     return servers.isEmpty ? bootstrap.promisedServers.map(\.address) : servers.map(\.address)
   }
 
+  /// Why the servers cannot reach each other at the addresses that they advertise, as a clause; nil if they may.
+  var addressConflict: String? {
+    // Gossip calls a server failed while another one answers at its address.
+    let servers: [ServerEntry] = directory.local.filter { $0.status == .alive || $0.status == .failed }
+    for server in servers {
+      let twins: [ServerEntry] = servers.filter { $0.address == server.address }
+      guard Set(twins.map(\.id)).count > 1 else { continue }
+      let kind: String = server.address.host.isLoopback ? "loopback address" : "address"
+      return "\(twins.prefix(8).map(\.gossipName).joined(separator: ", ")) advertise the same \(kind), "
+        + "\(server.address.host)"
+    }
+    guard let local = servers.first(where: \.address.host.isLoopback),
+      servers.contains(where: { !$0.address.host.isLoopback })
+    else { return nil }
+    return "\(local.gossipName) advertises the loopback address \(local.address.host)"
+  }
+
+  /// What the servers have answered to this server's last proposal, as a clause; nil if none has refused it.
+  private var refusals: String? {
+    let reasons: [String] = directory.localAlive.compactMap { server in
+      bootstrap.failureReasons[server.raftID].map { "\(server.gossipName) (\($0))" }
+    }
+    return reasons.isEmpty ? nil : "no yes came from " + reasons.prefix(8).joined(separator: ", ")
+  }
+
   var bootstrapText: String {
     let expect = configuration.bootstrapExpect
     switch bootstrap.bootstrapStatus {
-    case .ready: return "all expected servers are present, agreeing on the first configuration"
+    case .ready:
+      guard let reason = addressConflict ?? refusals else {
+        return "all expected servers are present, agreeing on the first configuration"
+      }
+      return "all expected servers are present, but cannot agree: \(reason)"
     case .waitsForLeader where configuration.hasFormed:
       return "this server has no log, but its cluster has formed before; waiting to be added by a leader"
     case .waitsForLeader: return "bootstrap_expect is not set; waiting to be added by a leader"

@@ -74,6 +74,7 @@ extension RegionMachine {
   /// Dials, once, those of the gossip addresses from Consul that belong to no live member.
   public mutating func join(hints: [SocketAddress], effects: inout Effects) {
     guard !isLeaving else { return }
+    for hint in hints { gate.name(hint.host) }
     let present = directory.presentAddresses.union([configuration.gossipAdvertise])
     joins.hints.dial(hints.filter { !present.contains($0) }, with: &membership, at: now.instant, effects: &effects)
     updateBootstrapView(&effects)

@@ -34,6 +34,11 @@ public struct RegionMachine {
   var leaderState: RegionLeaderState?
   var bootstrap: BootstrapMachine
   var joins: Joins
+  var gate: SourceGate
+  /// Whether gossip is judged by its source. With a key, its sender proves that it belongs.
+  let gatesGossip: Bool
+  /// When this server last bound itself to a first configuration.
+  var promisedAt: Instant?
   var leaving = LeaveState.no
   /// The value of `reducedSize` if it has changed since the start.
   var changedSize: Int?
@@ -99,6 +104,8 @@ public struct RegionMachine {
     self.now = now
     self.replicatedSettings = facts
     directory = ServerDirectory(ownRegion: configuration.name)
+    gate = SourceGate(trusting: configuration.trustedNetworks)
+    gatesGossip = configuration.keyring == nil
     let mixesClusters = configuration.testOverrides.plantedBug == .clustersMix
     var settings = RaftNodeConfiguration(
       id: configuration.raftID, address: "\(configuration.raftAddress)",
@@ -138,8 +145,9 @@ public struct RegionMachine {
     if configuration.keyring == nil, !configuration.gossipAdvertise.host.isLoopback {
       effects.log.log(
         .warn, "nomad",
-        "gossip is not encrypted: anyone who can reach port \(configuration.gossipAdvertise.port) can remove servers "
-          + "from the pool; set encrypt in the server block (nomad operator keygen makes a key)")
+        "gossip is not encrypted: any host of a private network that reaches port "
+          + "\(configuration.gossipAdvertise.port) can add and remove servers; give all servers a secret (nomadd "
+          + "secret makes one), or set encrypt in the server block")
     }
   }
 
@@ -147,12 +155,18 @@ public struct RegionMachine {
 
   /// Returns true if the datagram caused membership events, so that `processEvents` must be called.
   public mutating func handleDatagram(_ bytes: RawSpan, from: SocketAddress, effects: inout Effects) -> Bool {
+    // A datagram's source can be forged, so the status does not name it.
+    guard from.host.isNearby || !gatesGossip || admits(from.host) else { return false }
     membership.handleDatagram(bytes, from: from, at: now.instant, effects: &effects)
     return !membership.events.isEmpty
   }
 
   /// A connection to the gossip port. Raft connections come in through `acceptRaft`.
   public mutating func handleAccepted(_ id: ConnectionID, from: SocketAddress, effects: inout Effects) {
+    if gatesGossip, !admits(from.host) {
+      let reason: String = turnAway(from.host, at: .gossip, effects: &effects)
+      return MembershipMachine.refuse(id, because: reason, effects: &effects)
+    }
     membership.handleAccepted(id, from: from, at: now.instant, effects: &effects)
   }
 

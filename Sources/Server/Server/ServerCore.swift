@@ -45,6 +45,8 @@ struct ServerCore {
   var volumeActivities: [VolumeActivity] = []
   var clients = ClientSessions()
   var turnedAwayClients = TurnedAwayClients()
+  /// The public addresses from which registered nodes have called without TLS.
+  var clientHosts: [IPAddress: NodeID] = [:]
   var connectionLookups = ConnectionLookups()
   var forwardedReads = ForwardedReads()
   /// The writes that are proposed but not yet applied.

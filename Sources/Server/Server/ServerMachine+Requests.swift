@@ -17,6 +17,11 @@ extension ServerMachine {
     // Only a request that has waited has a deadline, and it was counted and audited when it first arrived.
     if request.until == nil {
       core.activity.calls.received(request.method, from: request.caller, at: core.now.instant)
+      do throws(RequestError) {
+        try core.admitSource(of: request.method, request.body, from: core.origin(of: request.caller), &effects)
+      } catch {
+        return core.fail(request.caller, error.text, &effects)
+      }
       if core.configuration.isAudited { core.beginAudit(of: request) }
       if let refusal = core.exceededLimit(of: request) { return core.fail(request.caller, refusal.text, &effects) }
     }

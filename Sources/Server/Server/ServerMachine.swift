@@ -56,6 +56,7 @@ public struct ServerMachine {
     at now: Moment, effects: inout Effects
   ) throws(RaftError) {
     var configuration = configuration
+    configuration.region.trustedNetworks = configuration.trustedNetworks
     configuration.region.sendsAlerts = configuration.alertReceiver != nil
     // The region runs Raft and gossip. From the state it needs a few facts, such as the cluster ID and autopilot
     // settings.

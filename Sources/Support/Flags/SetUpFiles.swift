@@ -4,6 +4,8 @@ public enum SetUpFiles {
   public static let commandEnvironment = "nomad.env"
   /// On servers: the secret of a management token.
   public static let managementToken = "management.token"
+  /// The secret with which an agent sets itself up. The operator puts it there.
+  public static let clusterSecret: String = "cluster.secret"
 
   /// The default configuration directory; nil for a user without a home. `configHome` is `$XDG_CONFIG_HOME`.
   public static func directory(isRoot: Bool, configHome: String?, home: String?) -> String? {

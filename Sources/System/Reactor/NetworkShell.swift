@@ -40,6 +40,9 @@ import Glibc
   /// drop larger ones without a word. It costs a hundredth of a link.
   public var dialsWithSmallPackets = false
 
+  /// Chooses the source address that the delegate is told for an accepted connection, from its two real ends.
+  public var attributeSource: ((_ from: SocketAddress, _ to: () -> SocketAddress, ListenerTag) -> SocketAddress)?
+
   /// Certificates for the handshakes that begin from now on. Running streams keep theirs.
   public var tls: TLSContext?
 
@@ -139,7 +142,12 @@ import Glibc
     precondition(streams[stream.id] == nil, "connection IDs must not be reused")
     streams[stream.id] = stream
     streamsPerHost.add(1, to: from.host)
-    delegate.accepted(stream.id, from: from, on: tag)
+    func localAddress() -> SocketAddress {
+      var system = csystem_address()
+      unsafe csystem_local_address(descriptor, &system)
+      return SocketAddress(system)
+    }
+    delegate.accepted(stream.id, from: attributeSource?(from, localAddress, tag) ?? from, on: tag)
     if case .open = stream.state { stream.startReading() }
   }
 

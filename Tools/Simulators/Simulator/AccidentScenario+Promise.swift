@@ -29,6 +29,7 @@ extension AccidentScenario {
     }
     simulation.statistics.slowestFormation = max(simulation.statistics.slowestFormation, simulation.now - start)
     demandWrite(at: simulation.draw(from: running))
+    for agent in [running[0], clients[0]] { demandRefusal(by: agent) }
     voters = Set(servers.map(\.serverID))
     for agent in running + (remote.map { [$0] } ?? []) { remembered[agent.number] = running.map(\.plan.host) }
     return simulation.checker.violations.isEmpty
@@ -138,6 +139,7 @@ extension AccidentScenario {
         return "a voter was removed: \(raft.configuration.servers)"
       }
     }
+    if let gainOfPassersBy { return gainOfPassersBy }
     guard let stranger, let other = stranger.server else { return nil }
     let isMixed =
       other.region.raft.configuration.servers.count > 1 || other.state.nodeCount > 0

@@ -5,7 +5,8 @@ import Server
 import Workload
 
 /// Checks the promise of docs/guide/form.md against ordinary accidents. The seed draws the join lists, the retry
-/// settings, and whether `nomadd init` makes the cluster. Then hosts are cut off, restart and change addresses.
+/// settings, whether `nomadd init` or a secret makes the cluster, and whether a stranger knocks from a public address.
+/// Then hosts are cut off, restart and change addresses.
 ///
 /// If a majority runs and a chain of addresses links the servers, they must have a leader, be members, and be listed
 /// by every client within `recoveryTime`. The operator joins by hand only what no chain links. All the while no voter
@@ -17,6 +18,11 @@ public final class AccidentScenario: Scenario {
   let list: JoinList
   let limit: JoinLimit
   let isSecure: Bool
+  /// Whether a secret makes the secure cluster, instead of `nomadd init`.
+  let usesSecret: Bool
+  let hasPassersBy: Bool
+  /// A server and a client with public addresses, which nobody has named.
+  var passersBy: [VirtualAgent] = []
   var servers: [VirtualAgent] = []
   var clients: [VirtualAgent] = []
   /// The only server of another region, which was joined once by hand.
@@ -59,11 +65,17 @@ public final class AccidentScenario: Scenario {
     simulation.waitsForSlowestEntry = plantedBug == .slowEntryHoldsUpAll
     let count = simulation.draw(from: [1, 3, 3, 3, 3, 5])
     isSecure = simulation.random.chance(0.3)
+    // A source of their own, so that the other planted bugs keep the seeds that find them.
+    var outsiders = RandomSource(seed: ~seed)
+    usesSecret = outsiders.chance(0.6) && isSecure && plantedBug == nil
+    hasPassersBy = plantedBug.map { $0 == .strangersAreAdmitted } ?? outsiders.chance(0.5)
     list = simulation.draw(from: JoinList.allCases)
     let retryMax = JoinLimit.retryMax(interval: simulation.draw(from: [.seconds(2), .seconds(15)]))
     // With `start_join`, some server has to be in its own list, or each exits before the next has started.
     limit = simulation.draw(from: [.unlimited, retryMax, list == .allButItself || isSecure ? retryMax : .startJoin])
-    configuration = "accidents: \(count) servers, list \(list), \(limit)\(isSecure ? ", made by init" : "")"
+    configuration = "accidents: \(count) servers, list \(list), \(limit)"
+    if isSecure { configuration += usesSecret ? ", made by a secret" : ", made by init" }
+    if hasPassersBy { configuration += ", a public stranger" }
     addServers(count)
     addClients()
   }
@@ -71,6 +83,7 @@ public final class AccidentScenario: Scenario {
   public func play() {
     // A new CA is dated back by an hour.
     simulation.sleep(.hours(48))
+    if hasPassersBy { addPassersBy() }
     supervise()
     guard form() else { return }
     if !isSecure, happens("another region", 0.35) { guard addRegion() else { return } }
@@ -180,6 +193,7 @@ public final class AccidentScenario: Scenario {
   private func initialise() -> Bool {
     let commands = SetUpCommands(simulation)
     do {
+      if usesSecret { return try formWithSecret() }
       try commands.initialise(servers[0], expecting: servers.count)
       for agent in servers.dropFirst() + clients {
         let role: PeerIdentity.Role = agent.plan.server == nil ? .client : .server
@@ -188,7 +202,7 @@ public final class AccidentScenario: Scenario {
       }
       return true
     } catch {
-      if simulation.checker.violations.isEmpty { simulation.checker.violation("init or join has failed: \(error)") }
+      if simulation.checker.violations.isEmpty { simulation.checker.violation("setting up has failed: \(error)") }
       return false
     }
   }

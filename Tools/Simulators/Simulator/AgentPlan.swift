@@ -32,6 +32,8 @@ public struct AgentPlan: Sendable {
     public var names: [[SocketAddress]] = []
     /// Further entries, which `Simulation.names` resolves.
     var joinNames: [String] = []
+    /// `encrypt`; empty for none.
+    var gossipKey: [UInt8] = []
     public var isWitness = false
     /// Stands in for a Nomad server with this build, which models all of a region's data.
     public var nomadBuild: String?
@@ -112,6 +114,7 @@ public struct AgentPlan: Sendable {
     server.bootstrapExpect = plan.bootstrapExpect
     server.redundancyZone = plan.zone
     server.isWitness = plan.isWitness
+    if !plan.gossipKey.isEmpty { server.keyring = GossipKeyring(keys: [plan.gossipKey]) }
     if let build = plan.nomadBuild {
       server.build = build
       server.testOverrides.isNomad = true

@@ -66,12 +66,7 @@ final class SetUpCommands {
     let wasRunning = agent.isRunning
     defer { if wasRunning { simulation.start(agent) } }
     let state = try host.state()
-    let queries = JoinQueries(servers: token.addresses.compactMap { SocketAddress($0) }, name: agent.plan.name) {
-      [self] start in
-      let command = VirtualCommand { .joining(start(simulation.now, &$0)) }
-      guard case .joining(let dialer) = try finish(command, on: agent) else { preconditionFailure("it is a dialer") }
-      return dialer
-    }
+    let queries = queries(from: agent, to: token.addresses.compactMap { SocketAddress($0) })
     switch try JoinInquiry(token: token, state: state, queries: queries).run(on: &host) {
     case .unconfirmed(let failure):
       simulation.start(agent)
@@ -114,6 +109,39 @@ final class SetUpCommands {
     let key = try joiningKeys[agent.number] ?? .drawn(from: &simulation.random)
     joiningKeys[agent.number] = key
     return key
+  }
+
+  private func queries(from agent: VirtualAgent, to servers: [SocketAddress]) -> JoinQueries {
+    JoinQueries(servers: servers, name: agent.plan.name) { [self] start in
+      let command = VirtualCommand { .joining(start(simulation.now, &$0)) }
+      guard case .joining(let dialer) = try finish(command, on: agent) else { preconditionFailure("it is a dialer") }
+      return dialer
+    }
+  }
+
+  // MARK: A secret
+
+  /// Starts a server, or starts it again, with this secret.
+  func start(server agent: VirtualAgent, with secret: ClusterSecret) throws {
+    let host = VirtualHost(agent: agent, commands: self)
+    var state: HostState = try host.state()
+    state.server?.hasCommitted = agent.hasRaftState
+    guard let authority = try secret.authority(region: agent.plan.region, at: host.now) else {
+      throw Failure(description: "\(agent.plan.name) has a client's secret")
+    }
+    if SecretPlan.verdict(on: state, pin: authority.authority.certificate.publicKey.fingerprint) == .setUp {
+      try host.perform(SecretPlan.steps(for: state, under: authority))
+    }
+    simulation.start(agent)
+  }
+
+  /// Starts a client once the server has admitted it with this secret. Throws if it is refused.
+  func start(client agent: VirtualAgent, with secret: ClusterSecret, asking server: VirtualAgent) throws {
+    let host = VirtualHost(agent: agent, commands: self)
+    let token: JoinToken = try secret.clientToken(at: host.now)
+    let received = try host.redeem(token, through: queries(from: agent, to: [server.plan.rpcAddress]), avoiding: nil)
+    try host.perform(SecretPlan.steps(for: host.state(), granted: JoinAnswers(admitted: received)))
+    simulation.start(agent)
   }
 
   // MARK: rotate-ca

@@ -71,6 +71,7 @@ struct VirtualHost: JoiningHost {
       case .note(let sentence): simulation.note(sentence)
       case .useGossipAddresses(let addresses): agent.plan.server?.join = addresses.compactMap { SocketAddress($0) }
       case .useServers(let addresses): agent.plan.client?.servers = addresses.compactMap { SocketAddress($0) }
+      case .useGossipKey(let key): agent.plan.server?.gossipKey = key
       case .expectServers(let count): agent.plan.server?.bootstrapExpect = bootstrapExpect ?? count
       case .setServerAside:
         simulation.wipe(agent)
@@ -101,8 +102,7 @@ struct VirtualHost: JoiningHost {
         agent.credentials = VirtualCredentials(key: key, certificate: certificate, trusted: trusted)
         agent.plan.certificate = VirtualCertificate(.client)
       case .setNodeAside, .removeKey: throw SetUpCommands.Failure(description: "\(agent.plan.name) counts as a copy")
-      case .useRegion, .useDatacenter, .usePrivateNetwork, .replicateACLs, .useGossipKey, .checkSettings,
-        .removeHighWaterMark,
+      case .useRegion, .useDatacenter, .usePrivateNetwork, .replicateACLs, .checkSettings, .removeHighWaterMark,
         .updateKeyring, .releaseKey:
         // A virtual machine has no such setting or file.
         break

@@ -33,7 +33,7 @@ extension JoinAnswer {
     [
       "error": .string(joined > 0 || errors.isEmpty ? "" : multipleErrors(errors)),
       "num_joined": .integer(Int64(joined)),
-      "warning": "",
+      "warning": .string(admitted.isEmpty ? "" : "Admitted \(admitted.joined(separator: ", ")), which runs no server"),
     ]
   }
 }

@@ -83,8 +83,11 @@ public struct JoinAnswer: Hashable, Sendable {
   public var joined: Int
   /// One message for each failed address; shown only when none succeeded.
   public var errors: [String]
+  /// The hosts that were only admitted, because they have knocked at another port than that of gossip.
+  public var admitted: [String]
 
-  public init(joined: Int, errors: [String]) {
+  public init(joined: Int, errors: [String], admitted: [String] = []) {
+    self.admitted = admitted
     self.joined = joined
     self.errors = errors
   }

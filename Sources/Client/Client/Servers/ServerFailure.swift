@@ -59,7 +59,8 @@ struct ServerFailure: Hashable, Sendable {
     case .call:
       return "see the log of the server, and of any proxy on the way"
         + (address == standardAddress ? "" : "; " + portAdvice)
-    case .port(.tls): return "run `nomadd join` here, or give this client a certificate and set tls.rpc"
+    case .port(.tls):
+      return "run `nomadd join` here, or give this client the cluster's secret, or a certificate and tls.rpc"
     case .port(.client): return "list only servers in servers and retry_join; clients do not relay for each other"
     case .port: return portAdvice
     case .otherCluster:

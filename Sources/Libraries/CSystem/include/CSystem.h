@@ -70,6 +70,13 @@ int csystem_unix_listen(const char *path);
 /// The local address of a bound socket.
 int csystem_local_address(int descriptor, csystem_address *address);
 
+/// Opens the netlink socket that `csystem_tcp_owner` asks.
+int csystem_owner_socket(void);
+
+/// Finds the user of this host's TCP socket with these two ends; a listener's `remote` is all zeros. Returns 0, or
+/// -ENOENT if there is no such socket, or no process has it open any more.
+int csystem_tcp_owner(int netlink, const csystem_address *local, const csystem_address *remote, uint32_t *user);
+
 /// Calls recvmmsg with `slots` parts of `slab`. Returns the number of datagrams, or -EAGAIN if there are none.
 int csystem_receive_batch(int descriptor, void *slab, size_t slot_bytes, unsigned slots, csystem_received *received);
 

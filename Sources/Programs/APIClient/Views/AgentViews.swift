@@ -77,6 +77,7 @@ package final class MemberTagsView: ObjectView {
 
 package final class JoinReplyView: ObjectView {
   package var error: String { json.text("error") }
+  package var warning: String { json.text("warning") }
   package var numJoined: String { json.text("num_joined") }
 }
 

@@ -114,6 +114,8 @@ extension AgentConfiguration {
 /// Stores certificates and join token uses. The files are small and rarely change, so they are written on the loop.
 extension AgentShell {
   func store(_ update: CertificateUpdate) {
+    // After a start under the next CA, this server would no longer look after the token.
+    keepManagementToken()
     var failure: String?
     do throws(StartFailure) {
       let known = try SmallFile(configuration.tls.caFile).decoded(Certificate.all(inPEM:)) ?? []

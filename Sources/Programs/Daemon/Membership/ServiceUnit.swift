@@ -38,9 +38,12 @@ package enum ServiceUnit {
     return own.st_dev == other.st_dev && own.st_ino == other.st_ino
   }
 
+  /// Whether this process runs within the confinement of a server.
+  package static var isConfined: Bool { ProcessEnvironment.all["NOMADD_CONFINED"] != nil }
+
   /// Refuses to run tasks within a server's confinement, where each of them would fail for another reason.
   static func checkConfinement(of given: AgentConfiguration) throws(StartFailure) {
-    guard given.isClient, ProcessEnvironment.all["NOMADD_CONFINED"] != nil else { return }
+    guard given.isClient, isConfined else { return }
     throw StartFailure(
       sentence: "the service was started as a server, which may not run tasks; enable the client in /etc/nomadd.d, "
         + "not by a flag, and run: systemctl restart nomadd")

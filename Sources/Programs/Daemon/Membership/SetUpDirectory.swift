@@ -21,6 +21,12 @@ package struct SetUpDirectory {
 
   package init(path: String) { self.path = path }
 
+  /// The directory whose `secure.hcl` the agent has loaded, if any.
+  init?(loadedBy configuration: AgentConfiguration) {
+    guard let file = configuration.loadedFiles.first(where: { $0.hasSuffix("/" + Self.secureName) }) else { return nil }
+    path = file.absolute.parentDirectory
+  }
+
   /// Throws if the agent has loaded a directory of `init` or `join` whose `secure.hcl` is missing or incomplete. The
   /// remaining files would be a valid configuration of an insecure agent.
   static func requireSecureSettings(of configuration: AgentConfiguration) throws(StartFailure) {
@@ -43,6 +49,8 @@ package struct SetUpDirectory {
   package var options: String { path + "/" + Self.optionsName }
   package var managementToken: String { path + "/" + SetUpFiles.managementToken }
   package var commandEnvironment: String { path + "/" + SetUpFiles.commandEnvironment }
+  /// Holds the command line of an agent that a secret has set up, whose settings need not be in this directory.
+  package var startRecord: String { path + "/started-with" }
   /// The only subdirectory that the agent writes to.
   package var tls: String { path + "/tls" }
   package var authority: String { tls + "/ca.pem" }

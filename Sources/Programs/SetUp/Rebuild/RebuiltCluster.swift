@@ -19,10 +19,7 @@ struct RebuiltCluster {
   private static let steadyTime = Interval.seconds(5)
 
   init(_ given: AgentConfiguration, token: String) throws {
-    let variables = Dictionary(try given.commandEnvironment().map { ($0.name, $0.value) }) { $1 }
-    client = try APIClient(
-      address: Address(variables["NOMAD_ADDR"] ?? ""), token: token, transport: exchangeOverTCP,
-      tls: CommandTLS(setting: { variables[$0] ?? "" }))
+    client = try given.localClient(token: token)
   }
 
   /// Waits for the agent and its leader.

@@ -351,7 +351,9 @@ struct NodeClient {
       do throws(ClientError) {
         return try body(node)
       } catch {
-        guard error.code.isUnreachable || error.code == .handshakeRejected else { throw error }
+        guard error.code.isUnreachable || error.code == .handshakeRejected || error.isPermissionDenied else {
+          throw error
+        }
       }
     }
     return try body(server)

@@ -55,15 +55,9 @@ enum AllocationExecCommand {
     var session = ExecTerminal(
       console: call.console, system: call.system, hasTerminal: wantsTerminal, readsInput: call.flags.bool(.i),
       escape: call.flags.string(.e))
-    do throws(ClientError) {
-      let runWebSocket = call.system.runWebSocket
-      try NodeClient(of: allocation, client).attempt { client throws(ClientError) in
-        do throws(TransportError) {
-          try runWebSocket(client.request("GET", path, query), session.input) { session.handle($0) }
-        } catch {
-          throw ClientError(text: error.text, code: error.code)
-        }
-      }
+    // The node is not dialed directly, because it may not trust this host, and says so only after input was sent.
+    do throws(TransportError) {
+      try call.system.runWebSocket(client.request("GET", path, query), session.input) { session.handle($0) }
     } catch {
       return call.fail("failed to exec into task: \(error.text)")
     }

@@ -144,7 +144,8 @@ enum ServerCommands {
         JoinReplyView.self)
       let error = answer.error
       if !error.isEmpty { return call.fail("Error joining: failed joining: \(error)") }
-      call.console.print("Joined \(answer.numJoined) servers successfully")
+      let isOnlyAdmitted: Bool = answer.numJoined == "0" && !answer.warning.isEmpty
+      call.console.print(isOnlyAdmitted ? answer.warning : "Joined \(answer.numJoined) servers successfully")
       return 0
     } catch {
       return call.fail("Error joining: failed joining: \(error.textForServerCommand)")

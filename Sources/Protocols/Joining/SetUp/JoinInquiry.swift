@@ -26,6 +26,11 @@ public struct JoinAnswers: Sendable {
   var former: FormerServer?
 }
 
+extension JoinAnswers {
+  /// The answers to a host that was no member.
+  public init(admitted received: ReceivedGrant) { self.init(received: received) }
+}
+
 /// The questions of `nomadd join`. Only the cluster knows where its servers are and whether it still needs this host's
 /// data, so the command always asks. Nothing that the agent reads is changed here.
 public struct JoinInquiry {

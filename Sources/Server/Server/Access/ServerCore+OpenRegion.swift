@@ -63,7 +63,7 @@ extension ServerCore {
 
   /// Whether `token` may report for the node. If this server cannot verify it, it is accepted, because rejecting
   /// heartbeats by mistake would cost a node its tasks.
-  private mutating func acceptsToken(_ token: String, node id: NodeID) -> Bool {
+  mutating func acceptsToken(_ token: String, node id: NodeID) -> Bool {
     guard let node = replica.state.node(id) else { return true }
     if let version = BuildNumber(node.version), let first = Self.firstWithTokens, version < first { return true }
     if replica.state.unsupportedTables.contains(.variables), JWT(token) != nil { return true }

@@ -102,11 +102,14 @@ public enum JoinService {
     return Set(tokens.map { String($0.name.dropFirst(replicationTokenPrefix.count)) }).sorted()
   }
 
+  /// The name of the token that `nomadd rotate-ca` makes in place of the one that follows from a secret.
+  public static let successorTokenName: String = "Servers' management token"
+
   /// The management tokens that do not expire, in order of preference for a server's `management.token` file: oldest
-  /// first, with replication tokens last. O(tokens).
+  /// first, with that successor before all others and replication tokens last. O(tokens).
   public static func managementTokens(in state: borrowing StateStore) -> [ManagementToken] {
     func rank(_ token: ACLToken) -> (Int, WallTime) {
-      (token.name.hasPrefix(replicationTokenPrefix) ? 1 : 0, token.createTime.wall)
+      (token.name == successorTokenName ? 0 : token.name.hasPrefix(replicationTokenPrefix) ? 2 : 1, token.createTime.wall)
     }
     return state.access.tokens.filter { $0.isManagement && $0.expiry == nil }.sorted { rank($0) < rank($1) }
       .map { ManagementToken(secret: $0.secretID, isGlobal: $0.isGlobal) }
@@ -149,6 +152,14 @@ extension ServerMachine {
       }
     }
     processEvents(&effects)
+  }
+
+  /// A valid management token, if this server's state is current and has no token with this secret.
+  public func managementToken(replacing secret: String) -> String? {
+    guard core.region.isEstablished || core.region.raft.leader != nil && core.region.raft.hasCaughtUp,
+      core.replica.state.access.token(secret: secret) == nil
+    else { return nil }
+    return JoinService.managementTokens(in: core.replica.state).first?.secret
   }
 
   /// The view of the cluster with which `JoinAcceptor` answers hosts that run `nomadd join`.

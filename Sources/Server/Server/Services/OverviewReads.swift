@@ -26,8 +26,10 @@ enum OverviewReads {
     let size = state.nodeCount + counts.jobs + counts.evaluations + counts.allocations
     let servers = core.region.directory.local.filter { !$0.expiries.isEmpty && $0.status != .left }
     let backups = core.backupReports.overview(alive: core.region.directory.localAlive, at: core.now)
+    // While the cluster forms, the strangers are among its remarks.
+    let strangers: [String] = cluster.state == .forming ? [] : core.region.notesOnStrangers.map { "strangers: " + $0 }
     let turnedAway =
-      query.caller.rights.allows(.read, on: .node) ? core.turnedAwayClients.notes(at: core.now.instant) : []
+      query.caller.rights.allows(.read, on: .node) ? core.turnedAwayClients.notes(at: core.now.instant) + strangers : []
     // A diagnostic scan decodes parts of many records, so it moves off the event loop at a smaller size than a list
     // does.
     var reading = PreparedRead(lacksState ? nil : .everything, index: max(1, state.lastIndex), isLong: size > 200) {

@@ -16,6 +16,15 @@ public struct PrivateKey: Hashable, Sendable {
     return try unsafe PrivateKey(key)
   }
 
+  /// The ECDSA key on P-256 that follows from a random secret and a purpose, by HKDF. It is the same on every host.
+  public static func derive(from secret: [UInt8], purpose: String) throws(CryptoError) -> PrivateKey {
+    guard let seed = Digest.sha256.deriveKey(from: secret, purpose: purpose, count: 48),
+      let key = unsafe copenssl_derive_p256(seed, Int32(seed.count))
+    else { throw OpenSSL.failure("no key can be derived") }
+    defer { unsafe EVP_PKEY_free(key) }
+    return try unsafe PrivateKey(key)
+  }
+
   /// The first key in the text. Throws unless it is RSA or ECDSA, and has no passphrase.
   public init(pem: String) throws(CryptoError) {
     let stream = unsafe OpenSSL.stream(of: pem)

@@ -30,6 +30,8 @@ struct FormCommand {
         "join", .choice(JoinList.allCases.map(\.rawValue)), "", default: "all", "Which servers each server joins."),
       Option("known-last", help: "Join only the first server, and start it last."),
       Option("failover", help: "Kill the leader at the end of each round and measure the time to the next one."),
+      Option("secure", help: "Repeat each round with a secret, and compare its first write with the open cluster."),
+      Option("grow", help: "Start a further server at the end of each round, and measure until all clients know it."),
       Option("free-ports", help: "Free ports on 127.0.0.1 instead of default ports on addresses of 127.64.0.0/10."),
       Option("retry-interval", .string, "<duration>", "retry_interval of the servers. Default: the agent's"),
       Option("extra-config", .string, "<file>", "File with text to add to every agent's configuration."),
@@ -58,6 +60,7 @@ struct FormCommand {
     let rounds = flags.integer("rounds")
     let signals = SignalWatch()
     var results: [FormResult] = []
+    var secureResults: [FormResult] = []
     var failures: [String] = []
     var interruption: HarnessError?
     let end = flags.ifGiven("during", flags.duration).map { MonotonicClock.now() + $0 }
@@ -67,6 +70,7 @@ struct FormCommand {
       do {
         let result = try FormRound(plan, signals: signals).run()
         results.append(result)
+        if plan.comparesSecure { secureResults.append(try FormRound(plan, signals: signals, isSecure: true).run()) }
         progress("round \(number): all agree after \(decimal(result.agreed.milliseconds, places: 1)) ms")
       } catch HarnessError.interrupted(let signal) {
         interruption = .interrupted(signal: signal)
@@ -78,7 +82,12 @@ struct FormCommand {
       }
     }
     let report = FormReport(plan, results: results, failures: failures)
-    try tell(text: report.text, of: report, flags)
+    if plan.comparesSecure {
+      let both = SecureComparison(open: report, secure: FormReport(plan, results: secureResults, failures: []))
+      try tell(text: both.text, of: both, flags)
+    } else {
+      try tell(text: report.text, of: report, flags)
+    }
     if case .interrupted(let signal) = interruption { throw ExitStatus(128 + signal) }
     guard failures.isEmpty, isWithinBudgets(report.summary) else { throw ExitStatus(1) }
   }

@@ -30,6 +30,9 @@ struct FormPlan {
   var knownLast: Bool
   var stagger: Interval
   var failover: Bool
+  /// Also time the first write, and run each round both without and with a secret.
+  var comparesSecure: Bool
+  var grows: Bool
   /// Use free ports on 127.0.0.1 instead of the default ports on separate addresses.
   var freePorts: Bool
   var settle: Interval
@@ -48,6 +51,8 @@ struct FormPlan {
     join = knownLast ? .known : JoinList(rawValue: flags.string("join")) ?? .all
     stagger = flags.duration("stagger")
     failover = flags.bool("failover")
+    comparesSecure = flags.bool("secure")
+    grows = flags.bool("grow")
     freePorts = flags.bool("free-ports")
     settle = flags.duration("settle")
     timeout = flags.duration("timeout")
@@ -57,6 +62,8 @@ struct FormPlan {
     guard expect <= servers else {
       throw FlagError.misuse("-expect is larger than -servers, so no cluster would form")
     }
+    if comparesSecure, dialect != .nomadd { throw FlagError.misuse("-secure needs nomadd, because it uses a secret") }
+    if grows, clients == 0 { throw FlagError.misuse("-grow needs -clients, which are to learn of the new server") }
     if failover, servers < 3 { throw FlagError.misuse("-failover needs at least 3 servers to keep a quorum") }
   }
 
@@ -76,6 +83,13 @@ struct FormPlan {
     }
     if knownLast { agents.append(agents.removeFirst()) }
     return agents
+  }
+
+  /// A further server, which joins these.
+  func newcomer(joining others: [LaunchSettings], in directory: TemporaryDirectory) throws -> LaunchSettings {
+    var settings: LaunchSettings = try server(servers + 1, directory)
+    settings.retryJoin = others.map { "\($0.serfAddress)" }
+    return settings
   }
 
   private func server(_ number: Int, _ directory: TemporaryDirectory) throws -> LaunchSettings {

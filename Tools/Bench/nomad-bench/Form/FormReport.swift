@@ -22,6 +22,8 @@ struct FormReport {
   struct Round {
     var leaderKnownMillis: Double
     var agreedMillis: Double
+    var writtenMillis: Double?
+    var newServerKnownMillis: Double?
     var firstRegistrationMillis: Double?
     var allRegisteredMillis: Double?
     var failoverMillis: Double?
@@ -32,6 +34,8 @@ struct FormReport {
   struct Summary {
     var leaderKnownMillis: Distribution?
     var agreedMillis: Distribution?
+    var writtenMillis: Distribution?
+    var newServerKnownMillis: Distribution?
     var firstRegistrationMillis: Distribution?
     var allRegisteredMillis: Distribution?
     var failoverMillis: Distribution?
@@ -63,6 +67,7 @@ struct FormReport {
     rounds = results.map { result in
       Round(
         leaderKnownMillis: result.leaderKnown.milliseconds, agreedMillis: result.agreed.milliseconds,
+        writtenMillis: result.written?.milliseconds, newServerKnownMillis: result.newServerKnown?.milliseconds,
         firstRegistrationMillis: result.firstRegistration?.milliseconds,
         allRegisteredMillis: result.allRegistered?.milliseconds,
         failoverMillis: result.failover?.milliseconds, residentBytes: result.resident, anonymousBytes: result.anonymous)
@@ -70,6 +75,8 @@ struct FormReport {
     summary = Summary(
       leaderKnownMillis: Distribution(rounds.map(\.leaderKnownMillis)),
       agreedMillis: Distribution(rounds.map(\.agreedMillis)),
+      writtenMillis: Distribution(rounds.compactMap(\.writtenMillis)),
+      newServerKnownMillis: Distribution(rounds.compactMap(\.newServerKnownMillis)),
       firstRegistrationMillis: Distribution(rounds.compactMap(\.firstRegistrationMillis)),
       allRegisteredMillis: Distribution(rounds.compactMap(\.allRegisteredMillis)),
       failoverMillis: Distribution(rounds.compactMap(\.failoverMillis)),
@@ -88,9 +95,11 @@ struct FormReport {
     }
     add("leader known to one server", summary.leaderKnownMillis)
     add("all servers name one leader", summary.agreedMillis)
+    add("first write acknowledged", summary.writtenMillis)
     add("first client ready", summary.firstRegistrationMillis)
     if clients > 1 { add("all clients ready", summary.allRegisteredMillis) }
     add("new leader after a kill", summary.failoverMillis)
+    add("all clients know a new server", summary.newServerKnownMillis)
     add("anonymous memory of an idle server, MB", summary.anonymousBytes, scale: 1e-6)
     add("resident memory of an idle server, MB", summary.residentBytes, scale: 1e-6)
     let widths = (0..<4).map { column in rows.map { $0[column].count }.max() ?? 0 }
@@ -104,5 +113,27 @@ struct FormReport {
     }
     for failure in failures { lines.append("failed: \(failure)") }
     return lines.joined(separator: "\n") + "\n"
+  }
+}
+
+/// The same rounds without and with a secret.
+struct SecureComparison {
+  var open: FormReport
+  var secure: FormReport
+  /// The median time to a management token's write, over the open cluster's median time to an agreed leader.
+  var ratio: Double?
+
+  init(open: FormReport, secure: FormReport) {
+    self.open = open
+    self.secure = secure
+    guard let written = secure.summary.writtenMillis, let agreed = open.summary.agreedMillis else { return }
+    ratio = written.median / agreed.median
+  }
+
+  var text: String {
+    let verdict: String? = ratio.map {
+      "\nThe first secure write takes \(decimal($0, places: 2)) times the open cluster's time to a leader.\n"
+    }
+    return open.text + "\nWith a secret: " + secure.text + (verdict ?? "")
   }
 }

@@ -3,12 +3,16 @@ import HTTP
 import Harness
 
 /// The results of one round. Times count from just before the start of the round's last process, except `failover`,
-/// which counts from the kill.
+/// which counts from the kill, and `newServerKnown`, which counts from the start of that server.
 struct FormResult {
   /// Time until some server's HTTP API names a leader.
   var leaderKnown = Interval.zero
   /// Time until all servers name the same leader.
   var agreed = Interval.zero
+  /// Time until a write is acknowledged; with a secret, one of the management token.
+  var written: Interval?
+  /// Time until every client lists a further server.
+  var newServerKnown: Interval?
   /// Time until the leader lists one client, and all of them, as ready.
   var firstRegistration: Interval?
   var allRegistered: Interval?
@@ -26,6 +30,10 @@ final class FormRound {
   private let signals: SignalWatch
   private let directory: TemporaryDirectory
   private let prober: Prober
+  private let secret: FormSecret?
+  /// The prober's number for the first write, until that is acknowledged.
+  private var writer: Int?
+  private var written: Interval?
   private var agents: [Agent] = []
   private var lastStart = Instant.start
 
@@ -38,7 +46,8 @@ final class FormRound {
     var leader: String?
   }
 
-  init(_ plan: FormPlan, signals: SignalWatch) throws {
+  init(_ plan: FormPlan, signals: SignalWatch, isSecure: Bool = false) throws {
+    secret = isSecure ? try FormSecret() : nil
     self.plan = plan
     self.signals = signals
     directory = try TemporaryDirectory(prefix: "nomad-bench")
@@ -50,9 +59,14 @@ final class FormRound {
     var result = FormResult()
     try start()
     (result.leaderKnown, result.agreed) = try awaitLeader()
+    if writer != nil {
+      try watch("no acknowledged write", seen: { self.leadersSeen }) { _, _ in self.writer == nil }
+    }
+    result.written = written
     if plan.clients > 0 { (result.firstRegistration, result.allRegistered) = try awaitClients() }
     (result.resident, result.anonymous) = try measureMemory()
     if plan.failover { result.failover = try measureFailover() }
+    if plan.grows { result.newServerKnown = try measureGrowth() }
     return result
   }
 
@@ -61,14 +75,43 @@ final class FormRound {
     for settings in try plan.settings(in: directory) {
       if !first { try pause(plan.stagger) }
       first = false
-      let configuration = "\(directory.path)/\(settings.name).hcl"
-      let log = "\(directory.path)/\(settings.name).log"
-      try FileText.write(settings.hcl, to: configuration)
-      lastStart = MonotonicClock.now()
-      let process = try ChildProcess(plan.arguments(configuration: configuration), output: log)
-      agents.append(
-        Agent(settings: settings, process: process, log: log, number: prober.add(settings.httpAddress), leader: nil))
+      try start(settings)
     }
+    guard plan.comparesSecure, let server = servers.first else { return }
+    let number: Int = probe(agents[server].settings)
+    prober.ask(number, "/v1/namespace", putting: Array(#"{"Name": "bench"}"#.utf8))
+    writer = number
+  }
+
+  private func start(_ settings: LaunchSettings) throws {
+    let folder: String = try directory.makeDirectory(settings.name + ".d")
+    let log: String = "\(directory.path)/\(settings.name).log"
+    try FileText.write(settings.hcl, to: folder + "/agent.hcl")
+    try secret?.write(for: settings, into: folder)
+    lastStart = MonotonicClock.now()
+    let process = try ChildProcess(plan.arguments(configuration: folder), output: log)
+    agents.append(Agent(settings: settings, process: process, log: log, number: probe(settings), leader: nil))
+  }
+
+  private func probe(_ settings: LaunchSettings) -> Int {
+    prober.add(settings.httpAddress, tls: secret?.tls(of: settings), token: secret?.managementToken ?? "")
+  }
+
+  private func measureGrowth() throws -> Interval {
+    for server in servers { prober.ask(agents[server].number, nil) }
+    let newcomer: LaunchSettings = try plan.newcomer(joining: servers.map { agents[$0].settings }, in: directory)
+    var unaware = Set(agents.indices.filter { !agents[$0].settings.isServer })
+    for client in unaware { prober.ask(agents[client].number, "/v1/agent/servers") }
+    try start(newcomer)
+    try watch("clients that do not know the new server", seen: { "\(unaware.count) are left" }) { index, answer in
+      guard answer.status == 200, let list = try? JSON(parsing: answer.body),
+        list.elements.contains(where: { $0.text == "\(newcomer.rpcAddress)" })
+      else { return false }
+      self.prober.ask(self.agents[index].number, nil)
+      unaware.remove(index)
+      return unaware.isEmpty
+    }
+    return MonotonicClock.now() - lastStart
   }
 
   private var servers: [Int] { agents.indices.filter { agents[$0].settings.isServer } }
@@ -149,7 +192,13 @@ final class FormRound {
   ) throws {
     let deadline = MonotonicClock.now() + plan.timeout
     while true {
-      for (number, answer) in prober.turn() {
+      let answers = prober.turn()
+      if let number = writer, answers.contains(where: { $0.number == number && $0.answer.status == 200 }) {
+        written = MonotonicClock.now() - lastStart
+        prober.ask(number, nil)
+        writer = nil
+      }
+      for (number, answer) in answers {
         guard let index = agents.firstIndex(where: { $0.number == number }) else { continue }
         if isDone(index, answer) { return }
       }

@@ -1,4 +1,5 @@
 import Base
+import Crypto
 import Glibc
 import HTTP
 import Harness
@@ -9,6 +10,8 @@ final class Prober {
     var connection: HTTPCaller
     /// The path to request repeatedly; `nil` leaves the agent alone.
     var path: String?
+    /// Makes the request a PUT.
+    var body: [UInt8]?
     var due: Instant
   }
 
@@ -19,16 +22,20 @@ final class Prober {
   init(pause: Interval) { self.pause = pause }
 
   /// Returns the number that identifies the agent in `ask` and `turn`.
-  func add(_ address: SocketAddress) -> Int {
-    targets.append(Target(connection: HTTPCaller(to: address), path: nil, due: .start))
+  func add(_ address: SocketAddress, tls: (context: TLSContext, name: String)? = nil, token: String = "") -> Int {
+    let connection = HTTPCaller(to: address)
+    connection.tls = tls
+    connection.token = token
+    targets.append(Target(connection: connection, path: nil, due: .start))
     return targets.count - 1
   }
 
   /// Changes the request for one agent. A pending response to an earlier one is dropped.
-  func ask(_ number: Int, _ path: String?) {
+  func ask(_ number: Int, _ path: String?, putting body: [UInt8]? = nil) {
     guard targets[number].path != path else { return }
     if targets[number].connection.awaitedEvents != 0 { targets[number].connection.disconnect() }
     targets[number].path = path
+    targets[number].body = body
     targets[number].due = .start
   }
 
@@ -42,7 +49,7 @@ final class Prober {
       let now = MonotonicClock.now()
       if connection.awaitedEvents == 0 {
         guard targets[number].due <= now else { continue }
-        connection.send("GET", path)
+        connection.send(targets[number].body == nil ? "GET" : "PUT", path, body: targets[number].body ?? [])
       }
       switch connection.advance() {
       case .waiting: continue

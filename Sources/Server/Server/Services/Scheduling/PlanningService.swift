@@ -207,8 +207,10 @@ struct PlanningService: Service {
     // A driver that comes up late, or new metadata, can make the node feasible for a system job.
     guard hasStatusChanged || (node.isSchedulable && old != node), node.status != .initializing else { return [] }
     let jobs = node.isSchedulable ? systemJobs.compactMap { core.replica.state.job($0) } : []
+    // The changed node may also be out of the scope of a system job that runs there.
+    let affected: [Allocation] = hasStatusChanged ? allocations : allocations.filter { $0.job?.type == .system }
     return EvaluationTriggers.nodeChanged(
-      node, index: core.replica.state.lastIndex, allocations: hasStatusChanged ? allocations : [], systemJobs: jobs,
+      node, index: core.replica.state.lastIndex, allocations: affected, systemJobs: jobs,
       at: core.now.wall, using: &random)
   }
 

@@ -194,6 +194,7 @@ extension StreamService {
   mutating func route(_ id: StreamTaskID, until: Instant?, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = tasks[id], let handler = Self.handler(of: task.method) else { return }
     do {
+      try core.admitSource(of: task.method, task.request.bytes, from: task.origin, &effects)
       var reader = MessagePackReader(task.request.bytes)
       let options = try QueryOptions(&reader)
       let status: Int64 = task.isSnapshot ? 500 : 400

@@ -1,0 +1,64 @@
+import APIClient
+import Base
+import Configuration
+import Crypto
+import Daemon
+import JSON
+import Joining
+import Server
+
+/// Replaces what follows from a cluster's secret besides its CA: the first management token of each region, and the
+/// first gossip key. Only the CA's key tells which those are, so `nomadd rotate-ca` does this before it replaces that.
+/// Each step can be repeated.
+struct SecretRetirement {
+  let authority: ClusterAuthority
+  let directory: SetUpDirectory
+  let configuration: AgentConfiguration
+
+  /// The other servers notice that their token has ended, and take the successor from their state.
+  func replaceFirstToken(of region: String) throws {
+    let first: String = try ClusterAuthority(authority.authority, region: region).managementSecret()
+    var client: APIClient = try configuration.localClient(token: first)
+    client.region = region
+    do throws(ClientError) {
+      let accessor: String
+      do throws(ClientError) { accessor = try client.get("/v1/acl/token/self").text("AccessorID") } catch {
+        guard error.isPermissionDenied else { throw error }
+        return
+      }
+      let body: JSONValue = ["Name": .string(JoinService.successorTokenName), "Type": "management", "Global": true]
+      let made: JSONValue = try client.json(client.send("PUT", "/v1/acl/token", body: Array(body.text().utf8)))
+      client.token = made.text("SecretID")
+      try client.delete("/v1/acl/token/" + accessor, [])
+    } catch {
+      throw StartFailure(
+        sentence: "the management token that follows from the secret is still valid in the region \(region.quoted), "
+          + "and the CA is unchanged; run this command again\n\(error.text)")
+    }
+  }
+
+  /// Returns the failure instead of throwing it, because a server that is to be excluded must not hold up the rotation.
+  func replaceFirstGossipKey() throws -> StartFailure? {
+    let first: String = Base64.encode(try authority.firstGossipKey().bytes)
+    guard try ServerSecrets(configuration).gossipKeys.contains(authority.firstGossipKey()) else { return nil }
+    guard let fresh = SecureRandom.bytes(32) else { throw StartFailure(sentence: "cannot read random bytes") }
+    let next: String = Base64.encode(fresh.bytes)
+    // The agent on this host puts the successor into the file within three seconds.
+    var client: APIClient = try configuration.localClient(token: "")
+    _ = waitUntil(within: .seconds(15)) {
+      client.token = directory.managementSecret ?? ""
+      return (try? client.get("/v1/acl/token/self")) != nil
+    }
+    do throws(ClientError) {
+      for (verb, key) in [("install", next), ("use", next), ("remove", first)] {
+        let body: JSONValue = ["Key": .string(key)]
+        _ = try client.send("PUT", "/v1/agent/keyring/" + verb, body: Array(body.text().utf8))
+      }
+      return nil
+    } catch {
+      return StartFailure(
+        sentence: "the CA is replaced, but the gossip key that follows from the secret is still accepted; replace it "
+          + "with `nomad operator keyring`\n\(error.text)")
+    }
+  }
+}
