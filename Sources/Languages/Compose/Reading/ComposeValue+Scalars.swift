@@ -11,7 +11,8 @@ extension ComposeValue {
     case "true", "True", "TRUE", "false", "False", "FALSE": (content, kind) = (.text(text.lowercased()), .flag)
     default:
       guard let first = text.utf8.first, Self.isDigit(first) || "+-.".utf8.contains(first) else { return }
-      guard !text.isOne(of: ".inf .Inf .INF +.inf +.Inf +.INF -.inf -.Inf -.INF .nan .NaN .NAN") else {
+      if let number = Int(text), String(number) == text { return kind = .integer }
+      guard Self.isDigit(first) || !text.isOne(of: ".inf .Inf .INF +.inf +.Inf +.INF -.inf -.Inf -.INF .nan .NaN .NAN") else {
         throw expected("a finite number. Put text in quotes")
       }
       let digits = String(decoding: text.utf8.filter { $0 != UInt8(ascii: "_") }, as: UTF8.self)
@@ -31,6 +32,7 @@ extension ComposeValue {
 
   /// Whether it is `2024-05-17`, alone or before a time.
   private static func isDate(_ text: String) -> Bool {
+    guard text.utf8.dropFirst(4).first == UInt8(ascii: "-") else { return false }
     let day = text.prefix { $0 != "T" && $0 != "t" && $0 != " " }
     let parts = day.split(separator: "-", omittingEmptySubsequences: false)
     guard parts.count == 3, parts[0].count == 4, parts.allSatisfy({ $0.utf8.allSatisfy(isDigit) }),
@@ -44,7 +46,7 @@ extension ComposeValue {
   private static func integer(_ text: String) -> Int128? {
     let isSigned = text.first == "-" || text.first == "+"
     let body = text.dropFirst(isSigned ? 1 : 0).lowercased()
-    let prefixed = ["0x": 16, "0o": 8, "0b": 2][String(body.prefix(2))]
+    let prefixed = body.hasPrefix("0x") ? 16 : body.hasPrefix("0o") ? 8 : body.hasPrefix("0b") ? 2 : nil
     let digits = body.dropFirst(prefixed == nil ? 0 : 2)
     guard digits.first?.isAlphanumeric == true,
       let magnitude = UInt64(digits, radix: prefixed ?? (body.first == "0" ? 8 : 10))
