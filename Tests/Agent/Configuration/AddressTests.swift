@@ -31,6 +31,11 @@ import Testing
     #expect(throws: EndpointError.self) { try HostText(longest + "b" + suffix) }
   }
 
+  @Test func `a network is no address to join`() {
+    let error = #expect(throws: EndpointError.self) { try JoinEntry("10.0.0.1/24", defaultPort: 4648) }
+    #expect(error?.description.contains("is a network") == true)
+  }
+
   @Test func `the documented address templates work`() {
     let cases: [(String, String)] = [
       ("10.1.2.3", "10.1.2.3"),

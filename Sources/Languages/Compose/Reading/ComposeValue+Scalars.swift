@@ -12,7 +12,8 @@ extension ComposeValue {
     default:
       guard let first = text.utf8.first, Self.isDigit(first) || "+-.".utf8.contains(first) else { return }
       if let number = Int(text), String(number) == text { return kind = .integer }
-      guard Self.isDigit(first) || !text.isOne(of: ".inf .Inf .INF +.inf +.Inf +.INF -.inf -.Inf -.INF .nan .NaN .NAN") else {
+      guard Self.isDigit(first) || !text.isOne(of: ".inf .Inf .INF +.inf +.Inf +.INF -.inf -.Inf -.INF .nan .NaN .NAN")
+      else {
         throw expected("a finite number. Put text in quotes")
       }
       let digits = String(decoding: text.utf8.filter { $0 != UInt8(ascii: "_") }, as: UTF8.self)

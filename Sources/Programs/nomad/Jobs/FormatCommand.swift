@@ -27,8 +27,12 @@ struct FormatCommand {
 
   private mutating func run() -> Int32 {
     if call.arguments == ["-"] {
-      let text = format(call.system.standardInput(), name: "<stdin>")
-      if let text, !call.flags.bool(.check) { call.console.print(bytes: text) }
+      do throws(SystemError) {
+        let text = format(try call.system.input(), name: "<stdin>")
+        if let text, !call.flags.bool(.check) { call.console.print(bytes: text) }
+      } catch {
+        failures.append(error.text)
+      }
     } else {
       for path in call.arguments.isEmpty ? ["."] : call.arguments {
         for file in files(at: path) {

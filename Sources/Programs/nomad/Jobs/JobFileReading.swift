@@ -52,8 +52,9 @@ struct SubmittedJob {
     let isJSON = path == nil && call.flags.bool(.json)
     let path = path ?? call.arguments.first ?? ""
     let bytes: [UInt8]
+    let bytesMax = isJSON ? textBytesMax : LocalSystem.sourceBytesMax
     if path == "-" {
-      bytes = call.system.standardInput()
+      do throws(SystemError) { bytes = try call.system.input(bytesMax: bytesMax) } catch { return refuse(error.text) }
     } else {
       guard call.system.exists(path) else {
         let place = call.system.absolute(path)
@@ -61,7 +62,7 @@ struct SubmittedJob {
           "Error getting jobfile from \(path.goQuoted): source path error: stat \(place): no such file or directory")
       }
       do throws(SystemError) {
-        bytes = try call.system.read(path)
+        bytes = try call.system.read(path, bytesMax: bytesMax)
       } catch {
         return refuse("Error getting jobfile from \(path.goQuoted): \(error.text)")
       }

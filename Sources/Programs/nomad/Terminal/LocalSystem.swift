@@ -35,18 +35,28 @@ struct LocalSystem {
       startWatched: { words throws(SystemError) in try WatchedProgram(words, environment: allEnvironmentVariables()) })
   }
 
-  func read(_ path: String) throws(SystemError) -> [UInt8] {
+  /// The limit of the parser of job files, which is also more than any policy, variable or certificate can have.
+  static let sourceBytesMax = 4 << 20
+
+  func read(_ path: String, bytesMax: Int = sourceBytesMax) throws(SystemError) -> [UInt8] {
     do throws(SystemError) {
-      return try readFile(absolute(path), bytesMax: textBytesMax)
+      return try readFile(absolute(path), bytesMax: bytesMax)
     } catch {
       // Messages show the path as it was typed.
       throw SystemError(text: error.text.replacing(absolute(path), with: path))
     }
   }
 
+  /// Standard input, within the limit of a file.
+  func input(bytesMax: Int = sourceBytesMax) throws(SystemError) -> [UInt8] {
+    let bytes = standardInput()
+    guard bytes.count > bytesMax else { return bytes }
+    throw SystemError(text: "read stdin: it is larger than the limit of \(bytesMax >> 20) MiB")
+  }
+
   /// The text of a file, or of standard input for `-`, without a byte order mark.
   func text(_ path: String) throws(SystemError) -> String {
-    path == "-" ? try savedText(standardInput(), of: "stdin") : try savedText(read(path), of: path)
+    path == "-" ? try savedText(input(), of: "stdin") : try savedText(read(path), of: path)
   }
 
   func exists(_ path: String) -> Bool { fileExists(absolute(path)) }

@@ -314,7 +314,7 @@ struct VariableInput {
   /// Reads a whole variable from a file or standard input. A path given as an argument takes precedence.
   mutating func read(_ source: String, format: String, _ system: LocalSystem) throws(SpecificationFile.Failure) {
     let name = source == "-" ? "stdin" : String(source.dropFirst())
-    let saved = try Self.text(source == "-" ? system.standardInput() : try Self.content(name, system), of: name)
+    let saved = try Self.text(Self.content(source == "-" ? nil : name, system), of: name)
     let bytes = Array(saved.trimmingPrefix(String.byteOrderMark).utf8)
     // Without `-in`, the input is JSON if its first byte after white space is a brace.
     let isJSON = format.isEmpty ? bytes.first { $0 > 0x20 } == UInt8(ascii: "{") : format == "json"
@@ -364,7 +364,7 @@ struct VariableInput {
       // This is also what an unset variable of the shell looks like.
       call.console.error("Warning: The item \(key.goQuoted) is left out, because its value is empty.")
       items.members.removeAll { $0.name == key }
-    case "-": items[key] = .string(try Self.text(call.system.standardInput(), of: "stdin"))
+    case "-": items[key] = .string(try Self.text(Self.content(nil, call.system), of: "stdin"))
     case _ where value.hasPrefix("@"):
       let name = String(value.dropFirst())
       items[key] = .string(try Self.text(Self.content(name, call.system), of: name))
@@ -381,11 +381,13 @@ struct VariableInput {
     return text
   }
 
-  private static func content(_ name: String, _ system: LocalSystem) throws(SpecificationFile.Failure) -> [UInt8] {
+  /// Without a name, that of standard input.
+  private static func content(_ name: String?, _ system: LocalSystem) throws(SpecificationFile.Failure) -> [UInt8] {
     do throws(SystemError) {
+      guard let name else { return try system.input() }
       return try system.read(name)
     } catch {
-      throw SpecificationFile.Failure(text: "Error reading \(name.goQuoted): \(error.text)")
+      throw SpecificationFile.Failure(text: "Error reading \((name ?? "stdin").goQuoted): \(error.text)")
     }
   }
 }
