@@ -1,3 +1,5 @@
+import SavedText
+
 /// What tells one application from another. It can be read in a checkout that lacks the variables.
 public struct ComposeOutline {
   /// A reference to a variable.
@@ -55,7 +57,7 @@ public struct ComposeOutline {
   /// By name, what the lines of a file of variables say, for a comparison with another. References stay as they are.
   public static func assignments(in text: String) -> [String: Variable] {
     var result: [String: Variable] = [:]
-    for line in text.split(whereSeparator: \.isNewline) {
+    for line in text.withoutPadding.split(whereSeparator: \.isNewline) {
       let (key, rest) = String(String(line).trimmed().trimmingPrefix("export ")).cut(at: "=")
       guard let rest, key.first != "#" else { continue }
       let value = String(rest[..<(rest.firstRange(of: " #")?.lowerBound ?? rest.endIndex)]).trimmed()

@@ -1,6 +1,7 @@
 import Base
 import Crypto
 import HTTP
+import SavedText
 
 /// Everything that a person or a CI system needs to use a cluster, as one string: `ni1.` and base64url of a JSON object
 /// and its CRC-32. It is a secret if it holds a token.
@@ -74,7 +75,7 @@ package struct Invitation: Equatable {
 extension Invitation {
   /// Parses an invitation without contacting an agent, and ignores white space. Errors never repeat the text.
   package init(_ text: String) throws(ClientError) {
-    let word = text.filter { !$0.isWhitespace }
+    let word = text.withoutPadding.filter { !$0.isWhitespace }
     guard word.hasPrefix(Self.prefix) else {
       throw ClientError(
         text: "this is not an invitation, which begins with \(Self.prefix); 'nomad acl invite' makes one")
