@@ -63,6 +63,7 @@ nav:
       - docs/guide/vault.md
   - Operate:
       - docs/guide/troubleshooting.md
+      - docs/guide/secret.md
       - docs/guide/form.md
       - docs/guide/cloud.md
       - docs/guide/clients.md

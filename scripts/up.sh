@@ -10,10 +10,14 @@ bin=${NOMADD_BIN_DIR:-$root/.build/debug}
 export NOMAD_ADDR=http://127.0.0.1:4646
 
 mkdir -p "$run"
+# A datagram does not tell which local user has sent it, so only a key keeps the others out of gossip.
+key=$run/gossip.hcl
+[ -s "$key" ] || (umask 077 && echo "server { encrypt = \"$("$bin/nomad" operator keygen)\" }" >"$key")
 for name in "${agents[@]}"; do
   pid_of "$name" >/dev/null && continue
-  config=$root/deploy/examples/dev/$name.hcl
-  setsid "$bin/nomadd" --config "$config" --data-dir "$run/$name" >"$run/$name.log" 2>&1 </dev/null &
+  config=(--config "$root/deploy/examples/dev/$name.hcl")
+  if [ "$name" != client ]; then config+=(--config "$key"); fi
+  setsid "$bin/nomadd" "${config[@]}" --data-dir "$run/$name" >"$run/$name.log" 2>&1 </dev/null &
   echo $! >"$run/$name.pid"
 done
 start=$(date +%s%3N)

@@ -27,7 +27,8 @@ extension Command {
         nomadd --dev                        server and client in one process, in memory
       """,
     details: "Settings come from the --config files, in order, and then from the options, which override the files.",
-    dashes: "--", essentials: ["config", "server", "client", "bootstrap-expect", "retry-join", "servers", "secret-file"],
+    dashes: "--",
+    essentials: ["config", "server", "client", "bootstrap-expect", "retry-join", "servers", "secret-file"],
     options: [
       Option(
         "config", .strings, "<path>", "File, or directory of *.hcl and *.json files. Repeatable; later files win."),

@@ -59,6 +59,9 @@ struct IntendedDifference: Sendable {
       "changes from other hosts, without ACLs", nomad: "accepted",
       nomadd: "only from servers and [`trusted_networks`](../guide/open-clusters.md)"),
     Self(
+      "public addresses, without TLS", nomad: "served",
+      nomadd: "[only members and named hosts](../guide/open-clusters.md#admit-a-public-address)"),
+    Self(
       "task options that reach the host, such as devices", nomad: "several are allowed by default",
       nomadd: "[the client must allow them](../guide/tasks.md#allow-access-to-the-host)"),
     Self(

@@ -114,7 +114,12 @@ extension ServerMachine {
       return try keyring.hold(authorized, &core, &effects)
     }
     if request.options.allowStale, core.mayAnswerStale(row, request) {
-      if row.traits.contains(.ignoresTokenWithoutState), core.lacksState { request.options.authToken = "" }
+      // The first management token needs no state, and its holder must learn why no cluster forms.
+      if row.traits.contains(.ignoresTokenWithoutState), core.lacksState,
+        !core.authenticator.isInitialSecret(request.options.authToken, in: core.replica.state)
+      {
+        request.options.authToken = ""
+      }
       let isFollower = if case .leader = core.route { true } else { false }
       do {
         let prepared = try core.prepare(row, request)

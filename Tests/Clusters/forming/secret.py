@@ -48,7 +48,7 @@ def give(machine, secret, name="cluster.secret"):
 def try_from_outside(stranger, server):
     """The ordinary commands, without any secret."""
     url = f"https://{server.address}:4646"
-    for command in ("job status", "var list", "acl bootstrap", "operator snapshot save taken"):
+    for command in ("job status", "var put planted a=b", "acl bootstrap", "operator snapshot save taken"):
         status, output = stranger.attempt(f"NOMAD_ADDR={url} NOMAD_SKIP_VERIFY=1 nomad {command}")
         expect((command, status, "sleeper" in output, "Secret ID" in output), (command, 1, False, False))
     for role, refusal in ((f"--server --retry-join {server.address}", "cluster.secret"),

@@ -76,8 +76,11 @@ def a_client_that_was_admitted_stays_a_member_behind_nat(site):
 
 @STEPS.add
 def a_server_that_is_named_joins_from_a_public_address(site):
+    # Servers must see each other at the addresses that they advertise.
     site.outsider.run("ip route add 10.0.0.0/24 dev eth0")
-    process, log = launch(site.outsider, f"nomadd --server --retry-join {public(site.first)}")
+    for server in site.servers:
+        server.run(f"ip route add {site.outsider.address} dev eth0 src {server.address}")
+    process, log = launch(site.outsider, f"nomadd --server --retry-join {site.first.address}")
     wait("the refusal", lambda: "is a public address" in log())
     expect_in(site.first.run(f"nomad server join {site.outsider.address}"), "Joined 1 servers")
     site.outsider.await_state()

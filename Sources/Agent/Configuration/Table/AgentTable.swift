@@ -55,7 +55,7 @@ extension SettingBlock {
     ).secret,
     Setting(
       "trusted_networks", .list(of: .network), \.agent.api.trustedNetworks,
-      "Callers in these networks may make changes without ACLs, and read metrics, like callers on this host."),
+      "Callers in these networks are admitted without TLS, may make changes without ACLs, and read metrics."),
     Setting(
       "private_network", .privateRange, optional: \.privateRange,
       "The range of the tasks' private network, or `off`. The same on all agents; `nomadd init` and `join` set it."),

@@ -100,7 +100,7 @@ struct SecretStart {
   func run() throws -> [String] {
     let given: AgentConfiguration = try SetUpDirectory.resolve(record.arguments, files: DiskFiles())
     let secret: ClusterSecret
-    do throws(StartFailure) { secret = try self.secret ?? Self.read(file, for: given) } catch {
+    do { secret = try self.secret ?? Self.read(file, for: given) } catch {
       guard directory.isComplete else { throw error }
       // The secret may be removed once the host is set up.
       if let file, SmallFile.exists(file.path) { printText("Warning: \(error)", to: STDERR_FILENO) }

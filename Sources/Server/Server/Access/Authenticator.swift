@@ -42,6 +42,12 @@ struct Authenticator {
   /// The number of verified JWTs in the cache.
   var cachedCount: Int { recent.count + older.count }
 
+  /// Whether the token is `initialSecret`, and that still counts.
+  func isInitialSecret(_ token: String, in state: borrowing StateStore) -> Bool {
+    guard state.bootstrapIndex == 0, let initialSecret else { return false }
+    return Array(token.utf8).isEqualInConstantTime(to: Array(initialSecret.utf8))
+  }
+
   /// Resolves `token` to the caller's identity and rights.
   mutating func identify(
     _ token: String, in state: borrowing StateStore, at now: WallTime
@@ -53,11 +59,7 @@ struct Authenticator {
         guard !found.isExpired(at: now) else { throw .expired }
         return (.token(accessorID: found.accessorID), state.access.rights(of: found))
       }
-      if state.bootstrapIndex == 0, let initialSecret,
-        Array(token.utf8).isEqualInConstantTime(to: Array(initialSecret.utf8))
-      {
-        return (.token(accessorID: ""), .management)
-      }
+      if isInitialSecret(token, in: state) { return (.token(accessorID: ""), .management) }
       guard let node = state.nodeID(withSecret: token) else { throw .unknown }
       if state.isBanned(node) { throw .banned }
       return (.node(node, isSigned: false), .none)

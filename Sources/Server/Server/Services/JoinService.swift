@@ -109,7 +109,10 @@ public enum JoinService {
   /// first, with that successor before all others and replication tokens last. O(tokens).
   public static func managementTokens(in state: borrowing StateStore) -> [ManagementToken] {
     func rank(_ token: ACLToken) -> (Int, WallTime) {
-      (token.name == successorTokenName ? 0 : token.name.hasPrefix(replicationTokenPrefix) ? 2 : 1, token.createTime.wall)
+      (
+        token.name == successorTokenName ? 0 : token.name.hasPrefix(replicationTokenPrefix) ? 2 : 1,
+        token.createTime.wall
+      )
     }
     return state.access.tokens.filter { $0.isManagement && $0.expiry == nil }.sorted { rank($0) < rank($1) }
       .map { ManagementToken(secret: $0.secretID, isGlobal: $0.isGlobal) }

@@ -108,5 +108,5 @@ def dns_serves_only_private_addresses(cluster):
 
 
 @STEPS.add
-def anyone_who_can_reach_port_4647_can_register_as_a_client(cluster):
+def any_admitted_host_can_register_as_a_client(cluster):
     expect_in(cluster.refusal("Node.Register", Node=NODE), "answered")

@@ -1,5 +1,6 @@
 import Base
 import Crypto
+import Descriptors
 import Glibc
 import Harness
 import Joining
@@ -27,7 +28,7 @@ struct FormSecret {
   func write(for agent: LaunchSettings, into folder: String) throws {
     let path: String = folder + "/cluster.secret"
     try FileText.write((agent.isServer ? servers : clients).text, to: path)
-    guard unsafe chmod(path, 0o600) == 0 else { throw HarnessError.system("protect \(path)", code: errno) }
+    guard unsafe chmod(path, 0o600) == 0 else { throw HarnessError.system("protect \(path)", systemMessage(errno)) }
   }
 
   /// How the agent's HTTPS is verified.
