@@ -1,3 +1,4 @@
+import Compose
 import JSON
 import Testing
 
@@ -18,7 +19,8 @@ import Testing
     #expect(counts(two) == [2] && !notes(two).contains("device"))
     let named = try reserving("device_ids: [GPU-a, GPU-b], capabilities: [gpu]")
     #expect(counts(named) == [2] && named.text.contains(#""GPU-a,GPU-b""#))
-    #expect(try notes(reserving("driver: nvidia, device_ids: ['1']")).contains("scheduler chooses"))
+    #expect(
+      try notes(reserving("driver: nvidia, device_ids: ['1'], capabilities: [gpu]")).contains("scheduler chooses"))
   }
 
   @Test(arguments: ["gpus: all", "gpus: [{count: -1}]", "runtime: nvidia\n    gpus: [{driver: nvidia}]"])
@@ -29,8 +31,8 @@ import Testing
   }
 
   @Test(arguments: ["capabilities: [tpu]", "driver: cdi, device_ids: [amd.com/gpu=0], capabilities: [gpu]"])
-  func `another device is left out, with a note`(request: String) throws {
-    let converted = try reserving(request)
-    #expect(counts(converted).isEmpty && notes(converted).contains("left out"))
+  func `another device is refused`(request: String) {
+    let error = #expect(throws: ComposeError.self) { try reserving(request) }
+    #expect(error?.description.contains("Only NVIDIA") == true)
   }
 }
