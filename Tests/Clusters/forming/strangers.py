@@ -32,7 +32,8 @@ def public(machine):
 
 @STEPS.add
 def the_banner_says_where_the_agent_listens(site):
-    expect_in(site.agents[site.first][1](), "Listens: HTTP: 0.0.0.0:4646", f"Announces: HTTP: {site.first.address}:4646")
+    banner = site.agents[site.first][1]()
+    expect_in(banner, "Listens: HTTP: 0.0.0.0:4646", f"Announces: HTTP: {site.first.address}:4646")
 
 
 @STEPS.add
@@ -47,8 +48,8 @@ def a_public_address_gets_nothing_without_tls(site):
         except rpc.RPCError as error:
             answer = str(error)
         expect_in(answer, "203.0.113.254 is a public address")
-    for machine, role in (site.outsider, f"--server --retry-join {target}"), (site.other, f"--client --servers {target}"):
-        process, log = launch(machine, f"nomadd {role} --data-dir /root/refused")
+    for machine, role in (site.outsider, "--server --retry-join"), (site.other, "--client --servers"):
+        process, log = launch(machine, f"nomadd {role} {target} --data-dir /root/refused")
         wait("the refusal", lambda: f"nomad server join {machine.address}" in log())
         await_words(site.first, "nomad status", f"'nomad server join {machine.address}'")
         stop(process)
