@@ -44,6 +44,12 @@ import Testing
     #expect(converted.result.secrets.map { $0.value.contains("q7z") } == [true])
   }
 
+  @Test func `a port that stays private gets a note, and a release still waits for it`() throws {
+    let converted = try Converted(service: "ports: ['5672:5672']")
+    #expect(converted.task?["Config"]?["ports"] == ["private_5672"] && !converted.text.contains("static"))
+    #expect(converted.result.notes.map { $0.hasSuffix("write 0.0.0.0:5672:5672.") } == [true])
+  }
+
   @Test func `a default stays in the job, and so does a setting where the job cannot refer to it`() throws {
     let converted = try Converted(
       "services: {web: {image: 'a:${TAG}', environment: {A: '${NO:-b}', B: $COMPOSE_PROJECT_NAME}}}", [".env": "TAG=7"])

@@ -21,7 +21,7 @@ struct ComposeRelease {
     let running = services.filter { !$0.isStep && !$0.isDatabase && $0.count > 0 }
     let byName = Dictionary(running.map { ($0.name, $0) }) { first, _ in first }
     var pairs: [(front: ComposeService, backend: ComposeService)] = []
-    for front in running where !front.endpoints.isEmpty || !front.ports.isEmpty {
+    for front in running where !front.endpoints.isEmpty || front.ports.contains(where: \.isPublic) {
       for name in Set(front.forwardedPorts.keys).union(front.awaited.keys) {
         guard let backend = byName[name], backend !== front else { continue }
         let port = front.forwardedPort(to: backend)

@@ -31,7 +31,7 @@ final class ComposeService {
   var hosts: [(name: String, port: Int)] = []
   /// The container's ports to which the ingress sends requests, each with the tags that ask for that.
   var endpoints: [(port: Int, tags: [String])] = []
-  /// Its public ports.
+  /// Those of its `ports` that the job names.
   var ports: [ComposePort] = []
   /// The port to which the application's own web server passes requests.
   var backendPort: Int?
