@@ -8,14 +8,16 @@ import Workload
   /// A container of version 1 that has just started. `before` is what each healthy predecessor has shown.
   private func start(
     isRouted: Bool = false, isRequested: Bool = true, isCanary: Bool = false, hasCommand: Bool = false,
-    mode: Tree = "checks", after: Tree = "", before: [ReadinessFinding] = []
+    mode: Tree = "checks", after: Tree = "", listens: Tree = "", before: [ReadinessFinding] = []
   ) throws -> AllocationPlayer {
     let update: Tree = [
       "MaxParallel": 1, "Canary": 1, "HealthCheck": mode, "MinHealthyTime": .seconds(2),
       "HealthyDeadline": .seconds(100),
     ]
     var group: [(String, Tree)] = [("Update", update)]
-    if isRequested { group.append(("Meta", ["nomadd_ready": "true", "nomadd_after": after])) }
+    if isRequested {
+      group.append(("Meta", ["nomadd_ready": "true", "nomadd_after": after, "nomadd_listens": listens]))
+    }
     if isRouted { group.append(("Services", [["Name": "web", "PortLabel": "http", "Tags": ["traefik.enable=true"]]])) }
     let config: Tree = hasCommand ? ["image": "app", "command": "work"] : ["image": "app"]
     var allocation = TestAllocation(tasks: [("main", [("Driver", "docker"), ("Config", config)])], group: group)
@@ -62,6 +64,12 @@ import Workload
     player.show(finding([80]), seconds: 6)
     #expect(player.machine.allocation.health?.isHealthy == true && !player.machine.services.listed.isEmpty)
     #expect(player.machine.nextCheckAt == nil)
+  }
+
+  @Test func `an instance must listen on a port that its group lists, though no host publishes it`() throws {
+    let player = try start(listens: "5672,15672")
+    #expect(verdict(player, finding([4369])).contains("it does not listen on port 5672"))
+    #expect(verdict(player, finding([4369, 5672])) == "healthy")
   }
 
   @Test func `an instance must listen where all its predecessors did`() throws {

@@ -163,6 +163,7 @@ struct Converted {
     ("cpu_shares: 2", "cpu_shares is left out"), ("deploy: {mode: global}", "deploy.mode is left out"),
     ("cap_add: [SYS_NICE]", "SYS_NICE is left out"), ("volumes: ['/etc/localtime:/a']", "/etc/localtime is left out"),
     ("ports: ['127.0.0.1:80:80']", "The port on 127.0.0.1"), ("ports: ['[::1]:80:80']", "The port on [::1]"),
+    ("ports: ['10.0.0.1:80:80']", "The port on 10.0.0.1"),
   ])
   func `what is left out is named with its line`(service: String, note: String) throws {
     let converted = try Converted(service: service)

@@ -46,7 +46,7 @@ import Testing
 
   @Test func `a port that stays private gets a note, and a release still waits for it`() throws {
     let converted = try Converted(service: "ports: ['5672:5672']")
-    #expect(converted.task?["Config"]?["ports"] == ["private_5672"] && !converted.text.contains("static"))
+    #expect(converted.groups[0]["Meta"]?["nomadd_listens"] == "5672" && !converted.text.contains("port"))
     #expect(converted.result.notes.map { $0.hasSuffix("write 0.0.0.0:5672:5672.") } == [true])
   }
 

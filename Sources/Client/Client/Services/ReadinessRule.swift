@@ -7,13 +7,15 @@ struct ReadinessRule {
   let isRequested: Bool
   /// The group's own check says whether it is healthy, so only the ports to which visitors come are required.
   let hasCheck: Bool
-  /// The container's ports that are published on the host's public address.
+  /// The container's ports that are published on the host's public address, and those of `listensKey`.
   private let published: Set<UInt16>
   /// The services that name a port of the allocation.
   private let services: [ResolvedService]
   /// A proxy of Consul Connect reaches its task on loopback.
   private let hasProxy: Bool
 
+  /// The key of a group's `meta` that lists further ports to wait for, which have no port on the host.
+  private static let listensKey = "nomadd_listens"
   /// From here on, Linux gives ports to sockets that ask for none, so they differ with each start.
   private static let ephemeralMin: UInt16 = 32768
 
@@ -34,7 +36,8 @@ struct ReadinessRule {
     hasProxy = machine.group.services.contains { $0.has(\.connect) }
     let ports = isRequested ? machine.group.networks.flatMap { $0.reservedPorts + $0.dynamicPorts } : []
     let isPublic = ports.filter { $0.hostNetwork == PrivateNetwork.publicHostNetwork && $0.to > 0 }
-    published = Set(isPublic.map { UInt16(clamping: $0.to) })
+    let listed = isRequested ? machine.group[json: \.meta][Self.listensKey]?.string?.split(separator: ",") : nil
+    published = Set(isPublic.map { UInt16(clamping: $0.to) } + (listed ?? []).compactMap { UInt16($0) })
     if hasCheck, published.isEmpty, services.isEmpty { return nil }
     if services.isEmpty, machine.tasks.allSatisfy({ DriverCapabilities(of: $0.task.driver).runsOnHost }) { return nil }
   }

@@ -6,8 +6,8 @@ extension ComposeConverter {
     // Visitors come to this port through the application's own web server, so it must accept connections.
     let watched = service.isOnHost ? nil : service.backendPort
     let own = service.endpoints.isEmpty ? [watched].compactMap { $0 } : service.endpoints.map(\.port)
-    let routed = own.map { ComposePort(target: $0, published: service.isOnHost ? $0 : nil, isPublic: false) }
-    let ports = routed + service.ports.filter { !routed.contains($0) }
+    let ports =
+      own.map { ComposePort(target: $0, published: service.isOnHost ? $0 : nil, isPublic: false) } + service.ports
     secrets.begin(service.name)
     var environment = (service["environment"]?.useMembers() ?? []).map {
       (name: $0.name, text: secrets.hiding(variable: $0.name, $0.value))

@@ -14,8 +14,8 @@ struct ComposePort: Hashable {
 extension ComposeConverter {
   private static let rangeMax = 128
 
-  /// The ports that stay published, and those of stores as private ones. The routes of all services must have been read.
-  func ports(of service: ComposeService, usesIngress: Bool) throws -> [ComposePort] {
+  /// The ports that stay published. The routes of all services must have been read.
+  func publicPorts(of service: ComposeService, usesIngress: Bool) throws -> [ComposePort] {
     var ports: [ComposePort] = []
     for binding in service.bindings where binding.isPublished {
       let (entry, targets, published) = (binding.entry, binding.targets, binding.published)
@@ -49,12 +49,11 @@ extension ComposeConverter {
       note(
         "The port of a database, cache or broker stays private. Tasks reach it as \(service.name):\(port.target). To "
           + "open it to the internet, write 0.0.0.0:\(port.published ?? port.target):\(port.target).", at: entry)
+      service.privatePorts += kept.prefix(Self.rangeMax).map(\.target)
       let closed = Set(kept)
       ports.removeAll(where: closed.contains)
     }
-    // A release waits until the service listens on a port that the job names.
-    let watched = kept.prefix(binding.isUDP ? 0 : Self.rangeMax).map { ComposePort(target: $0.target, isPublic: false) }
-    guard !ports.isEmpty else { return watched }
+    guard !ports.isEmpty else { return [] }
     guard ports.count <= Self.rangeMax else {
       throw ComposeError(
         "A range has at most \(Self.rangeMax) ports. Narrow it, or use network_mode: host.", at: entry.place)
@@ -64,7 +63,7 @@ extension ComposeConverter {
     }
     if !isStatic, !published.isEmpty { note("Any free port is used, not one of this range.", at: entry) }
     if isStatic, service.count > 1 { note("With this port, each instance needs a host of its own.", at: entry) }
-    return ports + watched
+    return ports
   }
 
   /// Whether the internet has no route to an address.

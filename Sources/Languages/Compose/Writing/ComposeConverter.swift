@@ -83,7 +83,7 @@ final class ComposeConverter {
     for service in services { try readRoutes(of: service) }
     let usesIngress = services.contains { !$0.endpoints.isEmpty }
     for service in services where service.count > 0 {
-      service.ports = try ports(of: service, usesIngress: usesIngress)
+      service.ports = try publicPorts(of: service, usesIngress: usesIngress)
     }
     ComposeRelease.chooseCanaries(among: services)
     let builds = try images.choose()

@@ -21,7 +21,7 @@ struct ComposeRelease {
     let running = services.filter { !$0.isStep && !$0.isDatabase && $0.count > 0 }
     let byName = Dictionary(running.map { ($0.name, $0) }) { first, _ in first }
     var pairs: [(front: ComposeService, backend: ComposeService)] = []
-    for front in running where !front.endpoints.isEmpty || front.ports.contains(where: \.isPublic) {
+    for front in running where !front.endpoints.isEmpty || !front.ports.isEmpty {
       for name in Set(front.forwardedPorts.keys).union(front.awaited.keys) {
         guard let backend = byName[name], backend !== front else { continue }
         let port = front.forwardedPort(to: backend)
@@ -53,6 +53,7 @@ struct ComposeRelease {
     let all = [
       ("nomadd_after", after), ("nomadd_ends", mayEnd ? "true" : ""), ("nomadd_ready", "true"),
       ("nomadd_repeats", isWorker && !mayEnd ? "true" : ""), ("nomadd_retries", retries),
+      ("nomadd_listens", service.privatePorts.distinct.map { "\($0)" }.joined(separator: ",")),
     ]
     return all.filter { !$0.1.isEmpty }
   }

@@ -31,8 +31,10 @@ final class ComposeService {
   var hosts: [(name: String, port: Int)] = []
   /// The container's ports to which the ingress sends requests, each with the tags that ask for that.
   var endpoints: [(port: Int, tags: [String])] = []
-  /// Those of its `ports` that the job names.
+  /// Its public ports.
   var ports: [ComposePort] = []
+  /// The container's ports that the file publishes, and that stay private because they are a store's.
+  var privatePorts: [Int] = []
   /// The port to which the application's own web server passes requests.
   var backendPort: Int?
   var hasCanary = false
