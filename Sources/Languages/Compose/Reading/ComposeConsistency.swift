@@ -59,6 +59,13 @@ struct ComposeConsistency {
         throw ComposeError("Only one container can have this container_name. Remove it.", at: container.place)
       }
     }
+    for rule in value("develop.watch")?.elements ?? [] where rule.peek("action")?.text?.hasPrefix("sync") == true {
+      if rule.peek("target")?.text ?? "" == "" { throw rule.expected("a target for what is synchronized") }
+    }
+    let inMemory = Set((service.peek("tmpfs")?.texts ?? []).map { $0.cut(at: ":").head })
+    for mount in service.peek("volumes")?.elements ?? [] where inMemory.contains(ComposeShape.target(ofMount: mount)) {
+      throw ComposeError("tmpfs has this target too. Remove one of the two.", at: mount.place)
+    }
     if let test = value("healthcheck.test"), test.text == nil, let first = test.texts.first,
       !first.isOne(of: "CMD CMD-SHELL NONE")
     {

@@ -54,7 +54,7 @@ struct ComposeLoader {
       }
     }
     if let written { try variables.expand(written, &notes) }
-    let given = wanted ?? chosen ?? written?.text.flatMap { $0.isEmpty ? nil : $0 }
+    let given = wanted ?? chosen ?? written?.text
     var name = (given ?? base.lastComponent).lowercased().filter { $0.isOfName || $0 == "-" }
     if name.slug.isEmpty, wanted ?? chosen == nil, given != nil, let written {
       throw written.expected("a name with a letter")

@@ -67,8 +67,7 @@ extension ComposeShape {
   }
 
   static func check(watch entry: ComposeValue) throws {
-    let needed = entry.peek("action")?.text?.hasPrefix("sync") == true ? ["path", "target"] : ["path"]
-    for key in needed where entry.peek(key)?.text ?? "" == "" { throw entry.expected("a \(key) to watch") }
+    if entry.peek("path")?.text == "" { throw entry.expected("a path to watch") }
   }
 
   static func check(ssh keys: ComposeValue) throws {
@@ -79,18 +78,27 @@ extension ComposeShape {
 
   /// For a declared secret or config.
   static func require(oneOf sources: String, in value: ComposeValue) throws {
+    try requireOneName(in: value)
     let given = sources.fields(" ").count { value.peek($0) != nil }
-    guard given > 1 || given == 0 && value.peek("external") == nil && value.peek("driver") == nil else { return }
+    guard given > 1 || given == 0 && !isExternal(value) && value.peek("driver") == nil else { return }
     throw value.expected("exactly one of \(sources.fields(" ").joined(separator: ", "))")
   }
 
   static func check(declaredVolume value: ComposeValue) throws {
-    guard let external = value.peek("external"), external.isTrue || external.text == nil else { return }
+    guard isExternal(value) else { return }
     for (name, other) in value.members where !name.isOne(of: "name external") && !name.hasPrefix("x-") {
       throw ComposeError("An external volume has no \(name). Remove one of the two.", at: other.place)
     }
-    if let inner = external.peek("name"), let outer = value.peek("name"), inner.text != outer.text {
-      throw inner.expected("one name for this volume")
+    try requireOneName(in: value)
+  }
+
+  static func requireOneName(in value: ComposeValue) throws {
+    if let inner = value.peek("external")?.peek("name"), let outer = value.peek("name"), inner.text != outer.text {
+      throw inner.expected("only one name")
     }
+  }
+
+  private static func isExternal(_ value: ComposeValue) -> Bool {
+    value.peek("external").map { $0.isTrue || $0.text == nil } ?? false
   }
 }

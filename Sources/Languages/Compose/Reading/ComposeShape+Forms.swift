@@ -16,6 +16,12 @@ extension ComposeShape {
     return single(phrase.joined(separator: " or "), .text) { all.contains($0) }
   }
 
+  static func integer(in range: ClosedRange<Int>) -> Self {
+    single("a whole number from \(range.lowerBound) to \(range.upperBound)", .text, .integer, .fraction) {
+      Int($0).map(range.contains) == true
+    }
+  }
+
   static func list(_ entry: Self, _ repeats: Repeats = .kept) -> Self { Self(entry: [entry], repeats: repeats) }
   static func map(_ member: Self) -> Self { Self(named: [member]) }
 
@@ -63,7 +69,9 @@ extension ComposeShape {
   static let bareCount = single("a whole number from 0 on, without quotes", .integer) { Int($0) ?? -1 >= 0 }
   static let whole = single("a whole number", .text, .integer, .fraction) { Int($0) != nil }
   static let count = single("a whole number from 0 on", .text, .integer, .fraction) { Int($0) ?? -1 >= 0 }
-  static let number = single("a number", .text, .integer, .fraction) { Double($0)?.isFinite == true }
+  static let number = single("a number", .text, .integer, .fraction) {
+    Double($0)?.isFinite == true && !$0.lowercased().contains("x")
+  }
   static let size = single("a size such as 512m", .text, .integer) { $0 == "-1" || $0.bytesOfSize != nil }
   static let sizeText = single("a size such as 512m", .text) { $0.bytesOfSize != nil }
   static let duration = single("a duration such as 30s", .text) { $0.secondsOfDuration != nil }

@@ -21,7 +21,7 @@ extension ComposeShape {
       "driver": text, "options": map(text),
       "config": list(record(["subnet ip_range gateway": text, "aux_addresses": map(text)])),
     ]),
-  ])
+  ]).checked { try requireOneName(in: $0) }
   private static let volume = record([
     "name driver": text, "driver_opts": options, "external": external, "labels": pairs,
   ]).checked { try check(declaredVolume: $0) }
@@ -43,8 +43,9 @@ extension ComposeShape {
     pull_refresh_after restart runtime stop_signal user userns_mode uts working_dir
     """: text,
     "attach init oom_kill_disable privileged read_only stdin_open tty": flag, "use_api_socket": bareFlag,
-    "cpu_shares cpu_quota cpu_period cpu_rt_period cpu_rt_runtime pids_limit oom_score_adj": whole,
-    "scale cpu_count cpu_percent": count, "cpus": number, "stop_grace_period": duration,
+    "cpu_shares cpu_quota cpu_period cpu_rt_period cpu_rt_runtime pids_limit": whole,
+    "oom_score_adj": integer(in: -1000...1000), "cpu_percent": integer(in: 0...100),
+    "scale cpu_count": count, "cpus": number, "stop_grace_period": duration,
     "mem_limit mem_reservation mem_swappiness memswap_limit shm_size": size, "cgroup": word("host private"),
     "annotations environment labels sysctls": pairs, "command entrypoint": command,
     "cap_add cap_drop dns_opt links profiles": set, "dns dns_search": text.or(set).short(.entry),
@@ -70,7 +71,8 @@ extension ComposeShape {
     "configs": list(mountedFile, .replace { target(ofFile: $0, in: "/") }),
     "devices": list(device, .replace { target(ofMount: $0) }), "gpus": word("all").or(list(request(needs: ""))),
     "logging": record(["driver": text, "options": map(textOrNumber.orNull)]), "blkio_config": blockDevices,
-    "credential_spec": record(["config file registry": text]), "storage_opt": map(text),
+    "credential_spec": record(["config file registry": text]),
+    "storage_opt": map(single("text or a whole number", .text, .integer).orNull),
     "provider": record(["type": text, "options": map(setting.or(list(setting)))], needs: "type"),
     "post_start pre_stop": list(hook), "pre_start": list(firstHook),
   ])

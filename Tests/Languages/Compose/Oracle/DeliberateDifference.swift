@@ -60,6 +60,9 @@ struct DeliberateDifference: CustomStringConvertible {
       "a `published` port that is no number", compose: "fails only when it starts the container", "Write a port.",
       refusal: "Expected ports from 1 to 65535", service: "ports: [{target: 80, published: http}]"),
     Self(
+      "an entry of a list without a name, or a label with a space before its `=`", compose: "passes it on",
+      "Remove the entry, or the space.", refusal: "needs a name, without a space", service: "labels: ['=a']"),
+    Self(
       "a protocol in capitals, as in `53/UDP`", compose: "reads it", "Write it in lower case.",
       refusal: "in lower case", service: "ports: [53/UDP]"),
     Self(
@@ -74,6 +77,9 @@ struct DeliberateDifference: CustomStringConvertible {
       compose: "takes the first of the two", "The last one counts, as in any other list.", refusal: nil,
       objection: #"^nomadd:  \w+\.environment\.A = "last"; Compose: \w+\.environment\.A = "x=y"$"#,
       service: "environment: [A=last]", ["compose.override.yaml": "services: {web: {environment: [A=x=y, A=last]}}"]),
+    Self(
+      "`\\/` in double quotes", compose: "refuses it", "It is a slash, as in YAML 1.2.", refusal: nil,
+      objection: "found unknown escape character", service: #"user: "a\/b""#),
     Self(
       "`gpus: all` or a list of `build.ssh` in two files that are merged", compose: "refuses it", "It counts once.",
       refusal: nil,

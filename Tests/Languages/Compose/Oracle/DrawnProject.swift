@@ -86,7 +86,8 @@ struct DrawnProject {
       files[folder + "raw.env"] = "A=\"raw\" # $DOT\n# comment\nSHELL_SET\n"
     }
     var head =
-      random.chance(0.2) ? pick(["name: shop\n", "name: My.Shop\n", "name: ${DOT:-x}\n", "version: '3'\n"]) : ""
+      random.chance(0.2)
+      ? pick(["name: shop\n", "name: My.Shop\n", "name: $DOT\n", "name: ${DOT:-x}\n", "version: '3'\n"]) : ""
     var web = ["image: a"]
     if random.chance(0.25) {
       files["part/base.yaml"] = document(["base": service(["image: base"])])
