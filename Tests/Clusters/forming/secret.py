@@ -94,9 +94,11 @@ def test_three_servers_from_the_same_user_data(options):
     known.await_cluster(servers, [client])
     expect(len(known.api("/v1/agent/members")["Members"]), 3)
 
-    known.run("nomad operator debug -duration 1s -interval 1s -output /root/report; nomad bug-report || true")
+    known.run("mkdir /root/report && nomad operator debug -duration 1s -output /root/report")
+    report = known.run("find /root/report -type f -exec zcat -f {} + | tr -cd [:print:]")
+    expect_in(report, known.address)
     for machine in [*servers, client]:
-        seen = machine.journal.read_text() + machine.run("ps axeww; grep -rs ns1 /root/report /root/*.txt || true")
+        seen = machine.journal.read_text() + machine.run("ps axeww") + report
         expect((secret[6:] in seen, derived[6:] in seen), (False, False))
 
     first = re.search(r"NOMAD_TOKEN=(\S+)", known.run("nomadd env"))[1]

@@ -5,6 +5,16 @@ from harness.host import Host
 from .secret import SERVER, await_words, launch, make_public, stop
 
 STEPS = Steps()
+FAR_JOB = """job "far" {
+  task "t" {
+    driver = "raw_exec"
+    config {
+      command = "/bin/sh"
+      args    = ["-c", "echo far away; exec sleep 600"]
+    }
+  }
+}
+"""
 
 
 class Site:
@@ -104,6 +114,20 @@ def other_users_of_the_host_change_nothing(site):
         process, log = launch(site.first, f"setpriv --reuid nobody --regid nogroup --clear-groups {command}")
         wait("the refusal", lambda: "user 65534 of this host" in log())
         stop(process)
+
+
+@STEPS.add
+def a_server_reaches_the_tasks_of_another_region(site):
+    """The client there takes orders from its own servers alone, so the command must not call it directly."""
+    west, worker = Host("west"), Host("worker")
+    (worker.root / "raw.hcl").write_text('plugin "raw_exec" { config { enabled = true } }')
+    launch(west, "nomadd --server --bootstrap-expect 1 --region west")
+    launch(worker, f"nomadd --client --region west --servers {west.address} --config raw.hcl")
+    site.first.ask(f"nomad server join {west.address}")
+    (site.first.root / "far.hcl").write_text(FAR_JOB)
+    site.first.ask("nomad job run -detach -region west far.hcl")
+    expect(site.first.ask("nomad alloc exec -i=false -region west -job far /bin/echo hi"), "hi\n")
+    expect(site.first.ask("nomad alloc logs -region west -job far"), "far away\n")
 
 
 @marks.core
