@@ -11,11 +11,25 @@ import Workload
 @Suite struct ClientLinkTests {
   private func run(_ name: String, type: String = "service", in story: Story) throws {
     let job = """
-      {"Job": {"ID": "\(name)", "Type": "\(type)", "TaskGroups": [{"Name": "g", "Tasks": [{"Name": "t",
-        "Driver": "raw_exec", "Config": {"command": "x"}, "Resources": {"CPU": 10, "MemoryMB": 16}}]}]}}
+      {"Job": {"ID": "\(name)", "Type": "\(type)", "Datacenters": ["dc1"], "TaskGroups": [{"Name": "g",
+        "Tasks": [{"Name": "t", "Driver": "raw_exec",
+          "Config": {"command": "x"}, "Resources": {"CPU": 10, "MemoryMB": 16}}]}]}}
       """
     #expect(try story.request(story.servers[0], "PUT", "/v1/job/\(name)", job).status == 200)
     story.run(.seconds(15))
+  }
+
+  @Test func `a system job stops on a client that has left its datacenter`() throws {
+    let story = Story(servers: 1)
+    let client = story.addClient()
+    try story.form()
+    try run("system", type: "system", in: story)
+    try #require(client.taskCount == 1)
+    story.simulation.crash(client)
+    client.plan.datacenter = "dc2"
+    story.simulation.start(client)
+    story.run(.seconds(15))
+    #expect(client.client?.status.isRegistered == true && client.taskCount == 0)
   }
 
   @Test func `a ready node without work is found`() {

@@ -25,6 +25,15 @@ import Wire
     #expect(left.server?.region.statusText == left.server?.region.quorumReport.summary)
   }
 
+  @Test(arguments: 1...5 as ClosedRange<UInt64>)
+  func `servers that are far apart wait for the votes of their first election`(seed: UInt64) throws {
+    let story = Story(seed: seed)
+    story.simulation.conditions.latencyMin = .milliseconds(125)
+    story.simulation.conditions.latencyMax = .milliseconds(130)
+    try story.form()
+    #expect(try #require(story.leader?.server?.region.raft.term) <= 3)
+  }
+
   @Test func `a failing join does not flood the log`() throws {
     let story = Story(servers: 3)
     story.simulation.start(story.servers[0])

@@ -41,7 +41,7 @@ extension AgentShell {
         agent.serverDiskMeasured(freeBytes: free, at: loop.moment)
       }
       recordFreeSpace(found.allocationsDisk)
-      keepManagementToken()
+      keptToken.replaceIfInvalid(asking: &agent)
       checkHost()
       reportLostAddresses()
       runner?.dns.checkFirewall(for: discovery?.machine.host.networks ?? [])

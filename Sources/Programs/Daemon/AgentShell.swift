@@ -20,8 +20,7 @@ final class AgentShell: LoopDelegate {
   var configuration: AgentConfiguration
   /// The name of the TLS key from the start, or from the last reload with `tls.rpc`.
   var keyName: String?
-  /// Where `management.token` is, on a server whose CA followed from a secret when it started.
-  var directoryOfKeptToken: SetUpDirectory?
+  var keptToken: KeptToken = KeptToken()
   /// Resolves the same command line again, with the current content of the configuration files.
   let reread: () -> CommandLineOutcome
   let loop: Loop

@@ -201,7 +201,7 @@ struct AgentStart {
     shell.agent.enrollment = membership.machines
     logStartupBanner(resolved, &shell.agent.effects.log)
     if configuration.isServer, certificates?.certificate.isFromSecret == true {
-      shell.directoryOfKeptToken = SetUpDirectory(loadedBy: configuration)
+      shell.keptToken.directory = SetUpDirectory(loadedBy: configuration)
     }
     if let certificates {
       shell.keyName = certificates.certificate.publicKey.name

@@ -141,9 +141,9 @@ private struct RotateCommand {
     if let gossipFailure { throw gossipFailure }
     guard endsSecret else { return }
     printProgress(
-      "==> The cluster's secret has no power any more, so remove it from the hosts and their user data. The management\n"
-        + "    token and the gossip key that followed from it are replaced; `nomadd env` prints the new token.\n"
-        + "    From now on, add hosts with `nomadd join-token` here and `nomadd join` there.")
+      "==> The cluster's secret has no power any more, so remove it from the hosts and their user data.\n"
+        + "    The management token and the gossip key that followed from it are replaced; `nomadd env` prints\n"
+        + "    the new token. From now on, add hosts with `nomadd join-token` here and `nomadd join` there.")
   }
 
   // MARK: Steps

@@ -150,7 +150,7 @@ import Testing
     let outcome = resolve([], hcl: minimal, host: host)
     #expect(outcome.configuration?.advertise.rpc == .address(SocketAddress(address, port: 4647)))
     #expect(outcome.configuration?.bind.rpc == endpoint(bind))
-    #expect(outcome.warnings.count == 1 && outcome.warnings[0].contains("firewall"))
+    #expect(outcome.warnings.count == 1 && outcome.warnings[0].contains("nomadd secret"))
   }
 
   @Test func `an explicit loopback address is allowed with a warning`() throws {

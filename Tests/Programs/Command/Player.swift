@@ -21,11 +21,22 @@ final class Player {
 
   init(_ recording: Recording) {
     self.recording = recording
-    unused = recording.exchanges
+    unused = Self.throughTheAgent(recording.exchanges)
     var lines = (recording.value["stdin"]?.string ?? "").split(separator: "\n").map(String.init)
     console = Console(
       isLive: false, isTerminal: recording.hasTerminal, input: { lines.isEmpty ? nil : lines.removeFirst() })
     console.isInputTerminal = recording.hasTerminal
+  }
+
+  /// For a WebSocket, Nomad's command looks the node up and dials it. Ours asks the agent that it was given.
+  private static func throughTheAgent(_ exchanges: [JSONValue]) -> [JSONValue] {
+    guard case .object(var exec)? = exchanges.last, let path = exec["path"]?.string,
+      path.contains("/exec?") || path.contains("/action?")
+    else { return exchanges }
+    exec["path"] = .string(path.replacing("&region=global", with: ""))
+    exec["host"] = nil
+    let before = exchanges.dropLast()
+    return (before.last?["path"]?.string?.hasPrefix("/v1/node/") == true ? before.dropLast() : before) + [.object(exec)]
   }
 
   func run(in directory: URL) {

@@ -115,7 +115,7 @@ extension AgentConfiguration {
 extension AgentShell {
   func store(_ update: CertificateUpdate) {
     // After a start under the next CA, this server would no longer look after the token.
-    keepManagementToken()
+    keptToken.replaceIfInvalid(asking: &agent)
     var failure: String?
     do throws(StartFailure) {
       let known = try SmallFile(configuration.tls.caFile).decoded(Certificate.all(inPEM:)) ?? []
