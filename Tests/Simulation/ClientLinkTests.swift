@@ -1,11 +1,12 @@
 import Base
 import Client
 import Raft
-import Simulator
 import State
 import Testing
 import Wire
 import Workload
+
+@testable import Simulator
 
 /// Real clients and real servers: outages, other clusters, wrong ports and shutdowns.
 @Suite struct ClientLinkTests {
