@@ -47,6 +47,8 @@ public struct ComposeRunning {
   public var mounts: [ComposeMount] = []
   /// By label, the source of each volume that any release has made.
   public var sources: [String: String] = [:]
+  /// The full names of volumes that belong to other applications. A new volume gets none of them.
+  public var foreignVolumes: Set<String> = []
   /// The files that Git does not have and that another checkout has brought, spelled as sources. Where this checkout
   /// lacks them, they stay as they run.
   public var foreignFiles: [String] = []

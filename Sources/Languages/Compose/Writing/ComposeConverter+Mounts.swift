@@ -134,9 +134,9 @@ extension ComposeConverter {
     mounts.append(mount)
   }
 
-  func name(of volume: ComposeVolume) -> String {
-    (host.namespace.isEmpty ? "" : host.namespace + "--") + "\(project.name)-\(volume.label)"
-  }
+  var volumePrefix: String { (host.namespace.isEmpty ? "" : host.namespace + "--") + project.name + "-" }
+
+  func name(of volume: ComposeVolume) -> String { volumePrefix + volume.label }
 
   func specification(of volume: ComposeVolume) -> JobText {
     let users = volume.users.sorted { $0.position < $1.position }

@@ -50,7 +50,8 @@ extension ComposeConverter {
         && wantsVolume(entry, isNested: true)
     }
     let former = host.running?.sources ?? [:]
-    var taken = Set(labels.values).union(former.keys)
+    let foreign: [String] = (host.running?.foreignVolumes ?? []).filter { $0.hasPrefix(volumePrefix) }
+    var taken = Set(labels.values).union(former.keys).union(foreign.map { String($0.trimmingPrefix(volumePrefix)) })
     for entry in new.sorted(by: { $0.source < $1.source }) where labels[entry.source] == nil {
       let own = former.filter { $0.value == entry.source && !labels.values.contains($0.key) }.keys.min()
       let longer = entry.source.fields("/").suffix(2).joined(separator: "-").slug

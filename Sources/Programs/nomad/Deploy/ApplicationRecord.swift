@@ -1,6 +1,7 @@
 import Archive
 import Base
 import HTTP
+import History
 
 /// A variable that is written only if nobody else has since it was read.
 struct GuardedVariable {
@@ -77,7 +78,6 @@ struct ApplicationRecord {
   /// The items as they were read, unpacked.
   private let former: [String: String]
 
-  private static let prefix = "nomadd-deploy/"
   /// The only item of a record that would not fit into a variable: its items as JSON, with gzip and Base64.
   private static let packedItem = "packed"
   private static let unpackedBytesMax = 4 << 20
@@ -85,12 +85,24 @@ struct ApplicationRecord {
   private static let recentInputsMax = 6
 
   init(of job: String, _ client: APIClient) throws {
-    self.init(try GuardedVariable(reading: Self.path(of: job), client))
+    self.init(try GuardedVariable(reading: DeployRecordPath.of(job), client))
   }
 
-  /// A job's ID may have characters that a path may not.
-  static func path(of job: String) -> String {
-    prefix + job.percentEncoded().replacing(".", with: "%2E").replacing("%", with: "~")
+  /// The request that lists the records of a namespace.
+  static let listing: (path: String, query: [Parameter]) = ("/v1/vars", [("prefix", DeployRecordPath.prefix)])
+
+  /// The volumes that other applications have recorded, whether or not they still have a job. A token sees only the
+  /// records that it may read. `isWanted` gets the path of each record.
+  static func volumes(ofOthersThan job: String, _ client: APIClient, where isWanted: (String) -> Bool = { _ in true })
+    throws -> Set<String>
+  {
+    do {
+      let paths: [String] = try client.list(listing.path, listing.query, of: VariableView.self).map(\.path)
+      let others: [String] = paths.filter { $0 != DeployRecordPath.of(job) && isWanted($0) }
+      return Set(try others.flatMap { Self(try GuardedVariable(reading: $0, client)).volumes })
+    } catch let error as ClientError where error.isPermissionDenied {
+      return []
+    }
   }
 
   init(_ stored: GuardedVariable) {

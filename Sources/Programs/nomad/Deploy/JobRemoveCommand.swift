@@ -10,7 +10,7 @@ enum JobRemoveCommand {
     Subcommand(
       words: ["job", "remove"], synopsis: "Remove an application, and ask about its data", usage: "[options] <job>",
       help: "Stops and purges a job. Its volumes and secrets are deleted only if you answer the question "
-        + "with the job's name. Volumes that other jobs mount stay. Not in HashiCorp's Nomad CLI.",
+        + "with the job's name. Volumes of other jobs stay. Not in HashiCorp's Nomad CLI.",
       options: [Option(.yes, help: "Do not ask, and delete the volumes and secrets too.")]
     ) { call in
       guard call.arguments.count == 1, let name = call.arguments.first, !name.isEmpty else {
@@ -30,7 +30,8 @@ enum JobRemoveCommand {
       throw ClientError(text: "there is no such application; 'nomad status' lists the full names")
     }
     record.volumes = Set(record.volumes + (job?.hostVolumes ?? [])).sorted()
-    let shared = try client.jobs(otherThan: name).flatMap(\.hostVolumes)
+    let shared: Set<String> = try ApplicationRecord.volumes(ofOthersThan: name, client)
+      .union(client.jobs(otherThan: name).flatMap(\.hostVolumes))
     let volumes = try VolumeKind.host.list(client).filter {
       record.volumes.contains($0.name) && !shared.contains($0.name)
     }

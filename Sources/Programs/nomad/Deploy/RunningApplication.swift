@@ -1,6 +1,7 @@
 import Base
 import Compose
 import HTTP
+import History
 import IngressRecords
 
 /// What the cluster has of an application. Reading it changes nothing.
@@ -38,6 +39,9 @@ struct RunningApplication {
     return own ?? record.inputs.uncommitted
   }
 
+  /// The volumes of other applications whose names this one's could get.
+  private var foreignVolumes: Set<String> = []
+
   func has(_ bug: PlantedBug) -> Bool { PlantedBugs.areCompiledIn && plantedBug == bug }
 
   /// `variables` is the text of that name in the current version's submission.
@@ -59,9 +63,10 @@ struct RunningApplication {
     let path = "/v1/job/" + name.percentEncoded()
     let variable = "nomad/jobs/" + name
     // A deploy of a Compose file makes all of these reads before it decides.
-    let paths = ["/v1/var/" + ApplicationRecord.path(of: name), "/v1/var/" + variable, path + "/allocations"]
+    let paths = ["/v1/var/" + DeployRecordPath.of(name), "/v1/var/" + variable, path + "/allocations"]
     let reads = (paths + ["/v1/acl/token/self", "/v1/images"]).map { ($0, [Parameter]()) }
-    let reader = withSecrets ? client.expecting(reads + [("/v1/volumes", [("type", "host")])]) : client
+    let lists: [(path: String, query: [Parameter])] = [("/v1/volumes", [("type", "host")]), ApplicationRecord.listing]
+    let reader = withSecrets ? client.expecting(reads + lists) : client
     let versions = try reader.getIfPresent(path + "/versions", as: JobVersionsView.self)?.versions ?? []
     let submission = try versions.first.flatMap {
       try client.getIfPresent(path + "/submission", [("version", "\($0.version)")], as: SubmissionView.self)
@@ -70,6 +75,13 @@ struct RunningApplication {
       name: name, namespace: client.namespace.isEmpty ? "default" : client.namespace, versions: versions,
       variables: submission?.variables ?? "", record: try ApplicationRecord(of: name, client),
       variable: withSecrets ? try GuardedVariable(reading: variable, client) : GuardedVariable(path: variable))
+    if withSecrets {
+      // The name of a volume begins with its application's, so only applications with related names can share one.
+      let own: String = DeployRecordPath.of(name)
+      running.foreignVolumes = try ApplicationRecord.volumes(ofOthersThan: name, client) {
+        $0.hasPrefix(own + "-") || own.hasPrefix($0 + "-")
+      }
+    }
     guard let order = versions.first?.order else { return running }
     running.instances = try client.list(path + "/allocations", of: AllocationView.self).newestFirst.filter {
       $0.desiredStatus == "run" && $0.nextAllocation.isEmpty
@@ -107,6 +119,7 @@ struct RunningApplication {
     result.services = current?.taskGroups.map(\.name) ?? []
     result.hosts = origin.hosts
     result.routes = current?.backends ?? [:]
+    result.foreignVolumes = foreignVolumes.subtracting(record.volumes)
     result.followsOrderOfFile = has(.followsOrderOfFile)
     guard !has(.forgetsSources) else { return result }
     // A job that was removed has left its volumes.

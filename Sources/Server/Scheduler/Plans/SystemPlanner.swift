@@ -210,6 +210,12 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     _ allocation: Allocation, at slot: Int, _ requirements: FeasibilityChecker, _ work: inout Work
   ) {
     let fleet = draft.fleet.fleet
+    // A node that has moved to another datacenter or pool is out of the scope of the current version too.
+    if let kind = fleet.kind(at: slot), !requirements.isInScope(kind), classifier.runsCurrentVersion(allocation) {
+      draft.stop(allocation, Reason.notNeeded)
+      work.updates.stop += 1
+      return
+    }
     // A node that is initializing gets an evaluation when it is ready.
     if classifier.runsCurrentVersion(allocation) || isHalted || fleet.statuses[slot] == .initializing {
       work.updates.ignore += 1

@@ -1,4 +1,5 @@
 import Base
+import History
 import Scheduler
 import State
 import Wire
@@ -84,7 +85,9 @@ public struct Garbage: Sendable {
       guard job.status == JobStatus.dead.rawValue, job.isStopped || job.type.runsToCompletion,
         !keptJobs.contains(job.key),
         isOld(job.submitTime, retention.jobs), jobs.count < Self.limit,
-        state.versions(of: job.key).allSatisfy({ $0.tagName == nil })
+        state.versions(of: job.key).allSatisfy({ $0.tagName == nil }),
+        // What `nomad deploy` has made lasts until it is removed.
+        state.variable(ScopedName(DeployRecordPath.of(job.key.id), in: job.key.namespace)) == nil
       else { return }
       guard state.hasMoreAllocations(than: purgeLimit, of: job.key) else { return jobs.append((job, true)) }
       isPartial = true
