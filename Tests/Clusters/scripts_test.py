@@ -56,8 +56,8 @@ def test_six_slices_have_every_story_and_search():
     (folder / "tests").write_text("\n".join([*stories, "RaftTests.Suite/`a quick test`()"]))
     write_program(folder / "build/debug/nomaddPackageTests.xctest", TEST_PROGRAM)
     slow = [line for line in (folder / "Tests/slow.txt").read_text().splitlines() if not line.startswith("#")]
-    always = [line for line in slow if line.endswith(".") and line != "SimulationTests."]
-    searches = [line for line in slow if not line.endswith(".")]
+    always = [line for line in slow if "/" not in line and line != "SimulationTests."]
+    searches = [line for line in slow if "/" in line]
     played = []
     for number in range(1, 7):
         run(folder, "scripts/test.sh build slow", NOMADD_SLICE=str(number))

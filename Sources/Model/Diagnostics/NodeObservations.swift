@@ -105,7 +105,7 @@ struct NodeObservations {
     guard !nodes.isEmpty else {
       var diagnostic = Diagnostic(.noNodes, .warning, "Cluster", "There is no host yet, so no job can run.")
       diagnostic.remedy =
-        "Start an agent as a client. On a server that 'nomadd init' has set up, run 'nomadd init --client'; for "
+        "Add --client to a server's command, or run 'nomadd init --client' where 'nomadd init' has set it up. For "
         + "another host, 'nomadd join-token client' prints the command."
       return [diagnostic]
     }

@@ -5,11 +5,12 @@ import Joining
 
 /// Choosing the address that the host advertises, unless the operator has.
 extension SetUp {
-  /// Makes a guess for a host that `init` sets up, unless an agent has run there and is known by its address.
+  /// Makes a guess for a server that has no peer to ask, unless an agent has run there and is known by its address.
   mutating func guessAddress() throws {
     let given = try configuration()
     guard !isComplete, given.preferredNetwork == nil, try !ServerSecrets(given).hasCommitted else { return }
-    try prefer(HostFacts.current.addressForFirstServer)
+    let host: HostFacts = .current
+    try prefer(host.publicAddress(toMeet: given.serverJoin.entries) ?? host.addressForFirstServer)
   }
 
   /// Takes the address from which the host reaches the cluster. Throws if a new server could not take part from here.
@@ -55,5 +56,21 @@ extension JoinFailure {
       "\(self)\n" + (own.map { "\($0) is this host's own address. " } ?? "")
         + "If this host reaches that server at another address, run `nomadd init --advertise ADDRESS` there, and use "
         + "the token that it prints")
+  }
+}
+
+extension HostFacts {
+  /// The host's public address, if all join entries are public addresses. Servers that are told to meet there may share
+  /// no private network, and their clients may be outside it.
+  fileprivate func publicAddress(toMeet entries: [JoinEntry]) -> IPAddress? {
+    let given: [SocketAddress] = entries.compactMap { entry in
+      guard case .endpoint(.address(let address)) = entry, !address.host.isPrivate, !address.host.isLoopback else {
+        return nil
+      }
+      return address
+    }
+    guard given.count == entries.count, let first = given.first else { return nil }
+    let own: [IPAddress] = candidates.filter { !$0.address.isPrivate && $0.isIPv4 != first.isIPv6 }.map(\.address)
+    return own.first(where: given.map(\.host).contains) ?? own.first
   }
 }

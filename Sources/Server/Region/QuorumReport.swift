@@ -100,8 +100,9 @@ extension RegionMachine {
       report.obstacle = bootstrapText
       report.situation = "\(opening): \(report.obstacle)."
       if case .tooFew = bootstrap.bootstrapStatus { report.lacksOnlyServers = true }
-      let isNotJoined = bootstrap.bootstrapStatus == .notJoined
-      if let failure = joins.failure(among: unreachedAddresses, includingUnreachable: isNotJoined) {
+      // For a server that has met nobody, the silent address may be a slip.
+      let isAlone = bootstrap.bootstrapStatus == .notJoined || directory.all.count == 1
+      if let failure = joins.failure(among: unreachedAddresses, includingUnreachable: isAlone) {
         report.remarks += " Joining fails: \(failure)."
       }
       for note in notesOnStrangers { report.remarks += " " + note }
@@ -196,7 +197,8 @@ extension RegionMachine {
         + "If no data is left, run 'nomadd rebuild' on an empty host."
     case .waitsForLeader: "Set bootstrap_expect, or join a cluster that has a leader."
     case .ready where !bootstrap.failureReasons.isEmpty:
-      "If this lasts, check that the servers reach each other's RPC port at the address of advertise.serf."
+      "If this lasts, check that the servers reach each other's RPC port at the addresses that 'nomad server members' "
+        + "shows. --advertise chooses another."
     case .leftToPeer, .ready, .finished: ""
     }
   }

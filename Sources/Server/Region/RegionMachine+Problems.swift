@@ -137,7 +137,7 @@ extension RegionMachine {
       report.remarks += " Two running servers have the name \(name): \(member) and \(claimant)."
     }
     if !duplicates.isEmpty {
-      report.add(remedy: "Switch off the one that the leader does not list, or run 'nomadd join --name' there.")
+      report.add(remedy: "Switch off the one that the leader does not list, or give it another name with --name.")
     }
     addStalls(to: &report)
     addUnresponsiveServers(to: &report)

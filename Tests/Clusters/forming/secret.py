@@ -230,6 +230,25 @@ def servers_that_advertise_one_address_say_so(site):
             await_words(site.machines[1], command, f"advertise {words}", "--advertise")
 
 
+@STEPS.add
+def a_server_that_is_alone_names_the_address_that_is_silent(site):
+    beta = site.reset()[1]
+    site.start(beta, site.secret)
+    await_words(beta, "nomad status", "Joining fails", site.machines[0].address)
+
+
+@STEPS.add
+def servers_that_meet_at_public_addresses_need_no_common_private_network(site):
+    machines = site.reset()
+    for number, machine in enumerate(machines, 1):
+        make_public(machine).run(f"ip address add 10.{number}.0.5/16 dev eth0")
+    for machine in reversed(machines):
+        site.start(machine, site.secret)
+    machines[0].await_cluster(machines)
+    expect({member["Addr"] for member in machines[0].api("/v1/agent/members")["Members"]},
+           {machine.address for machine in machines})
+
+
 @marks.root
 @marks.lasts(2)
 def test_mistakes_with_a_secret(options):

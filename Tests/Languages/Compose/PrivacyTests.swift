@@ -17,7 +17,9 @@ import Testing
       ("mcr.microsoft.com/mssql/server:2022", "'1:1'", []), ("confluentinc/cp-kafka@sha256:1", "'1:1'", []),
       ("neo4j", "{target: 1, published: '1'}", []), ("a", "'9091-9092:9091-9092'", [9091]),
       ("postgres:17", "'0.0.0.0:5432:5432'", [5432]), ("redis", "{target: 6379, host_ip: 0.0.0.0}", [6379]),
-      ("mongo-express", "'8081:8081'", [8081]), ("umami:postgresql-latest", "'3000:3000'", [3000]),
+      ("mongo-express", "'8081:8081'", []), ("dpage/pgadmin4", "'81:80'", []), ("axllent/mailpit", "8025", []),
+      ("adminer", "'0.0.0.0:81:8080'", [8080]), ("shop-ui", "'81:81', 9229", [81]), ("rnwood/smtp4dev", "80", []),
+      ("redis-demo", "'8081:8081'", [8081]), ("umami:postgresql-latest", "'3000:3000'", [3000]),
       ("a", "'192.168.1.2:81:81', '[fd00::1]:82:82'", []),
     ] as [(String, String, [Int64])])
   func `the port of a store is public only if the file says so`(image: String, ports: String, open: [Int64]) throws {
@@ -166,6 +168,13 @@ import Testing
     let files = ["Dockerfile": "FROM a\n" + line, "public/a.png": "\0"]
     let converted = try? Converted("services: {a: {build: ., volumes: ['\(source):/a']}}", files)
     #expect(converted?.result.notes.contains { $0.contains("the image has to contain it") } == (isLeft ? true : nil))
+  }
+
+  @Test(arguments: [("base", false), ("dev", false), ("final", true)])
+  func `a target before the stage that copies the sources is refused`(target: String, isAccepted: Bool) {
+    let files = ["Dockerfile": "FROM a AS base\nCOPY b.txt .\nFROM base AS dev\nFROM base AS final\nCOPY . ."]
+    let converted = try? Converted("services: {a: {build: {target: \(target)}, volumes: ['.:/a']}}", files)
+    #expect((converted != nil) == isAccepted)
   }
 
   @Test func `long lists, objects and texts of several lines are laid out`() throws {

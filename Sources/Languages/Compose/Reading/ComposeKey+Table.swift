@@ -114,7 +114,7 @@ extension ComposeKey {
     rows("healthcheck healthcheck.disable healthcheck.interval healthcheck.timeout healthcheck.start_period"),
     rows("healthcheck.start_interval", .moot),
     rows("healthcheck.retries", remark: "So many failures in a row withdraw an instance. It is not restarted."),
-    rows("ports", remark: "That of a database, cache or broker is published only with the address 0.0.0.0."),
+    rows("ports", remark: "That of a database, cache, broker or console is published only with 0.0.0.0."),
     rows("ports.target ports.published ports.host_ip"),
     rows("ports.protocol ports.(option)", .refused("Only TCP and UDP are published."), ["tcp udp": .honoured]),
     rows("ports.name ports.mode ports.app_protocol", .moot),

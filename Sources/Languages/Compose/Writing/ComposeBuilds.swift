@@ -249,21 +249,28 @@ struct ComposeBuilds {
     return name ?? ""
   }
 
-  /// False if the service's Dockerfile copies nothing of a folder, so that only a mount could bring it.
+  /// False if only a mount could bring a folder: the service's build copies nothing of it, or stops at a `target`
+  /// before the stage that copies all of it.
   func mayCopy(_ folder: String, for service: ComposeService) -> Bool {
     let text = dockerfile(of: service).replacing("\\\n", with: " ")
     guard let context = context(of: service), !text.isEmpty else { return true }
     let lines = text.split(whereSeparator: \.isNewline).map { $0.split { $0.isWhitespace || "[]\",".contains($0) } }
-    return lines.contains { words in
-      guard words.first?.uppercased().isOne(of: "COPY ADD") == true, !words.contains(where: { $0.hasPrefix("--from") })
-      else { return false }
-      return words.dropFirst().dropLast().filter { !$0.hasPrefix("--") }.contains { source in
+    func copied(by lines: ArraySlice<[Substring]>) -> [String] {
+      let copies = lines.filter { words in
+        words.first?.uppercased().isOne(of: "COPY ADD") == true && !words.contains { $0.hasPrefix("--from") }
+      }
+      return copies.flatMap { $0.dropFirst().dropLast() }.filter { !$0.hasPrefix("--") }.map { source in
         // A pattern or a variable may stand for anything in its folder.
         let plain = source.split(separator: "/").prefix { !$0.contains(where: "*?$".contains) }
-        let path = (context + "/" + plain.joined(separator: "/")).normalizedPath
-        return path.isWithin(folder) || folder.isWithin(path)
+        return (context + "/" + plain.joined(separator: "/")).normalizedPath
       }
     }
+    let target: String? = service["build"]?["target"]?.text?.lowercased()
+    let stages: [Int] = lines.indices.filter { lines[$0].first?.uppercased() == "FROM" }
+    let end: Int = stages.drop { lines[$0].last?.lowercased() != target }.dropFirst().first ?? lines.count
+    let built: [String] = copied(by: lines[..<end])
+    if built.contains(where: { folder.isWithin($0) }) { return true }
+    return built.contains { $0.isWithin(folder) } && !copied(by: lines[end...]).contains { folder.isWithin($0) }
   }
 
   /// Only the image itself could tell for certain.

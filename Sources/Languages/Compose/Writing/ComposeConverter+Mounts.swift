@@ -265,7 +265,9 @@ extension ComposeConverter {
   /// Files for development mount the sources over their copy in the image, which some images therefore lack.
   private func fate(ofSource path: String, _ entry: ComposeMountEntry, note: String) -> Fate {
     guard !images.mayCopy(path, for: entry.service) else { return .leftOut(note: note) }
-    return .refused("The hosts do not have \(host.relative(path)). COPY it to \(entry.target) in the Dockerfile.")
+    let otherStage: String = entry.service["build"]?["target"] == nil ? "" : ", or build a later stage than this target"
+    return .refused(
+      "The hosts do not have \(host.relative(path)). COPY it to \(entry.target) in the Dockerfile\(otherStage).")
   }
 
   /// The running version's files from a source of which this machine has none. Docker leaves an empty folder there.

@@ -43,12 +43,14 @@ extension ComposeConverter {
     let (entry, targets, published) = (binding.entry, binding.targets, binding.published)
     let isStatic = published.count == targets.count
     var ports = targets.indices.map { ComposePort(target: targets[$0], published: isStatic ? published[$0] : nil) }
-    let isStore = StoreNames.isStore(image: images.baseImage(of: service))
+    let image: String = images.baseImage(of: service)
+    let isStore = StoreNames.isStore(image: image) || StoreNames.isConsole(image: image)
     let kept = ports.filter { !binding.namesAllAddresses && (isStore || StoreNames.ports.contains($0.target)) }
     if let port = kept.first {
       note(
-        "The port of a database, cache or broker stays private. Tasks reach it as \(service.name):\(port.target). To "
-          + "open it to the internet, write 0.0.0.0:\(port.published ?? port.target):\(port.target).", at: entry)
+        "The port of a database, cache, broker or console stays private. Tasks reach it as "
+          + "\(service.name):\(port.target). To open it to the internet, write "
+          + "0.0.0.0:\(port.published ?? port.target):\(port.target).", at: entry)
       service.privatePorts += kept.prefix(Self.rangeMax).map(\.target)
       let closed = Set(kept)
       ports.removeAll(where: closed.contains)
