@@ -70,7 +70,9 @@ extension HostFacts {
       return address
     }
     guard given.count == entries.count, let first = given.first else { return nil }
-    let own: [IPAddress] = candidates.filter { !$0.address.isPrivate && $0.isIPv4 != first.isIPv6 }.map(\.address)
+    let own: [IPAddress] = candidates.map(\.address).filter {
+      !$0.isPrivate && $0.networkBytes.count == first.host.networkBytes.count
+    }
     return own.first(where: given.map(\.host).contains) ?? own.first
   }
 }
