@@ -74,7 +74,6 @@ async function restart({job, groups}) {
   const query = new URLSearchParams(groups.map(name => ['group', name]));
   const address = `${within(job, path`job/${job.ID}/rolling-restart`)}&${query}`;
   try {
-    if (!(await call(address)).Groups?.length) throw new Error('These servers cannot restart single groups.');
     await post(address);
     return '';
   } catch (error) {
