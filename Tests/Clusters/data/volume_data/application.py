@@ -148,6 +148,9 @@ class Site:
             self.given_up |= set(self.client.acknowledged) - backup[1]
         return output
 
+    def migrations(self):
+        return {each["ID"] for each in self.server.api("/v1/job/shop/allocations") if each["TaskGroup"] == "migrate"}
+
     def is_migrating(self):
         return any((each["TaskGroup"], each["ClientStatus"]) == ("migrate", "running")
                    for each in self.server.api("/v1/job/shop/allocations"))
@@ -212,10 +215,11 @@ def a_restore_from_before_a_migration_leads_to_its_steps(site):
 def a_restore_starts_a_database_whose_release_has_failed(site):
     backup = site.back_up()
     site.nomad("job exec shop db sh -c 'rm /var/lib/postgresql/data/global/pg_control; kill -QUIT 1' || true")
+    before = site.migrations()
     site.write_release()
     site.nomad("deploy", 1)
-    # Nobody knows how far a migration has come before it failed.
-    site.restore(backup, status=2)
+    # The migration starts only if the servers have not yet heard of the crash. Nobody knows how far it has come then.
+    site.restore(backup, status=2 if site.migrations() - before else 0)
     site.has_everything()
     site.nomad("deploy")
 
