@@ -192,7 +192,7 @@ def a_staging_site_has_a_password(site):
     expect_in(site.host.run(again, 1), "compose.yaml, staging.yaml; name the files")
     # A dry run builds nothing, so only the build is left open.
     plan = site.host.run(f"{again} compose.yaml staging.yaml")
-    expect([line.split()[0] for line in plan.splitlines()], ["==>", "from", "image"])
+    expect([line.split()[0] for line in plan.splitlines()], ["==>", "from", "image", "file"])
 
 
 @FIRST.add
