@@ -33,14 +33,16 @@ extension Simulation {
       queue.push(.action { [unowned self] in expireHandshake(of: stream) }, at: now + limit)
       return send(.bytes(handshake.preamble), from: handle)
     }
-    guard let dialed = stream.handshake, let seen = judge(dialed, from: agents[stream.dialer.agent], to: agent) else {
-      return checker.violation("a handshake between agents without certificates")
-    }
-    let refusal = TLSFailure.refused(alert: "bad certificate")
     func fail(dialer: TLSFailure, acceptor: TLSFailure) {
       enqueue(.end(.tls(dialer, peer: stream.target)), stream, to: .dialer)
       enqueue(.end(.tls(acceptor, peer: stream.source)), stream, to: .acceptor)
     }
+    // A client without TLS announces a handshake to find out what kind of port has hung up on it.
+    guard let dialed = stream.handshake else { return fail(dialer: .hungUp, acceptor: .notTLS) }
+    guard let seen = judge(dialed, from: agents[stream.dialer.agent], to: agent) else {
+      return checker.violation("a handshake between agents without certificates")
+    }
+    let refusal = TLSFailure.refused(alert: "bad certificate")
     /// Returns why that end refuses its peer, or else tells it of its peer.
     func complete(_ side: VirtualStream.Side, _ handshake: TLSHandshake, _ peer: Result<TLSPeer, TLSFailure>)
       -> TLSFailure?
