@@ -32,6 +32,7 @@ extension AccidentScenario {
     for agent in [running[0], clients[0]] { demandRefusal(by: agent) }
     voters = Set(servers.map(\.serverID))
     for agent in running + (remote.map { [$0] } ?? []) { remembered[agent.number] = running.map(\.plan.host) }
+    formerHolders = Dictionary(uniqueKeysWithValues: running.map { ($0.plan.host, $0) })
     return simulation.checker.violations.isEmpty
   }
 
@@ -89,6 +90,16 @@ extension AccidentScenario {
     let configured = (agent.plan.server?.join ?? []) + (agent.plan.client?.servers ?? [])
     let hosts = (configured + (agent.disk.client?.servers ?? [])).map(\.host) + remembered[agent.number, default: []]
     return followsServers(agent) || hosts.contains(server.plan.host)
+  }
+
+  /// A server that has met another at its new address no longer looks for it at the former one.
+  func forgetIfLeftBehind(_ host: IPAddress) {
+    guard let holder = formerHolders[host], holder.isRunning else { return }
+    for server in running {
+      let entry = server.server?.region.directory["\(holder.plan.name).\(holder.plan.region)"]
+      guard entry?.status == .alive, entry?.gossipAddress == holder.plan.gossipAddress else { continue }
+      remembered[server.number]?.removeAll { $0 == host }
+    }
   }
 
   /// The operator runs `nomad server join` where nothing else can help.

@@ -31,6 +31,8 @@ public final class AccidentScenario: Scenario {
   var stranger: VirtualAgent?
   /// By agent: where the servers were when it last saw a healthy region, which is the least that it can remember.
   var remembered: [Int: [IPAddress]] = [:]
+  /// The server that had each of those addresses then.
+  var formerHolders: [IPAddress: VirtualAgent] = [:]
   /// The IDs that must stay voters.
   var voters: Set<String> = []
   private var hostCount = 30
@@ -236,6 +238,7 @@ public final class AccidentScenario: Scenario {
     for agent in everybody.shuffled(using: &simulation.random) where !off.contains(where: { $0 === agent }) {
       guard !agent.isRunning else { continue }
       if plantedBug == .restartForgetsFailed { agent.disk.forgetFailedMembers() }
+      forgetIfLeftBehind(agent.plan.host)
       simulation.start(agent)
       simulation.wait(upTo: gap)
     }
