@@ -36,11 +36,11 @@ extension AccidentScenario {
     return simulation.checker.violations.isEmpty
   }
 
-  /// The first attempt may go into a connection to the host that had the leader's address before.
+  /// The first attempt may go into a connection that is dead, and fails only when its keepalive does.
   private func demandWrite(at server: VirtualAgent) {
     let body = #"{"Name": "written"}"#
     let first = simulation.request(server, "PUT", "/v1/namespace", body)
-    _ = simulation.run(for: .seconds(5)) { first.flatMap { server.responses[$0] } != nil }
+    _ = simulation.run(for: .seconds(15)) { first.flatMap { server.responses[$0] } != nil }
     simulation.demandSuccess("PUT", "/v1/namespace", Array(body.utf8), at: server)
   }
 
