@@ -26,7 +26,8 @@ export const toReadLogs = job => capability(job, 'read-logs', 'read-fs');
 export const submission = (job, version) =>
   call(jobPath(job, '/submission', {version})).catch(error => error.status === 404 ? null : Promise.reject(error));
 
-const KEPT = 'A stopped job can be started again until the servers delete it, by default within four hours.';
+const KEPT = 'A stopped job can be started again until the servers delete it, by default within four hours. ' +
+  'They keep what nomad deploy has made.';
 
 export const stopJob = job => ({
   label: 'Stop', title: `Stop ${job.ID}`, done: `${job.ID} is stopping.`, tone: 'danger',
