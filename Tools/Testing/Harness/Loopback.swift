@@ -8,6 +8,8 @@ import Synchronization
 /// need no ports. The middle of the address comes from the process ID, so that parallel runs never collide.
 public enum Loopback {
   private static let next = Atomic<UInt32>(0)
+  private static let nextPort = Atomic<UInt32>(0)
+  private static let ports: ClosedRange<UInt16> = 10000...19999
 
   /// The only IPv6 loopback address; agents on it need separate ports.
   public static let ipv6 = IPAddress.v6(high: 0, low: 1, zone: 0)
@@ -23,32 +25,27 @@ public enum Loopback {
     throw .system("find a free loopback address", "ports 4646 to 4648 are taken on all of them")
   }
 
-  /// Returns a port of 127.0.0.1 that is currently free for TCP and UDP. Another program may take it before the agent
-  /// does.
+  /// Returns a port that is free for TCP and UDP on 127.0.0.1 and `::1`, and that this process has not returned before.
+  ///
+  /// It lies below the ports that the kernel gives to outgoing connections and the scheduler to tasks, so neither takes
+  /// it before the agent does. Each process begins elsewhere in the range.
   public static func freePort() throws(HarnessError) -> UInt16 {
-    for _ in 0..<64 {
-      let stream = try boundSocket(SocketAddress(.loopback, port: 0), type: Int32(SOCK_STREAM.rawValue))
-      defer { close(stream) }
-      var name = sockaddr_in()
-      var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-      let result = unsafe withUnsafeMutablePointer(to: &name) { pointer in
-        unsafe pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { unsafe getsockname(stream, $0, &length) }
-      }
-      guard result == 0 else { throw .system("read a socket's address") }
-      let port = UInt16(bigEndian: name.sin_port)
-      if let datagram = try? boundSocket(SocketAddress(.loopback, port: port), type: Int32(SOCK_DGRAM.rawValue)) {
-        close(datagram)
-        return port
-      }
+    let hosts: [IPAddress] = hasIPv6 ? [.loopback, ipv6] : [.loopback]
+    let first = UInt32(truncatingIfNeeded: getpid()) &* 257
+    for _ in ports {
+      let offset = (first &+ nextPort.wrappingAdd(1, ordering: .relaxed).oldValue) % UInt32(ports.count)
+      let port = ports.lowerBound + UInt16(offset)
+      let places = hosts.map { SocketAddress($0, port: port) }
+      if places.allSatisfy({ isFree($0) && isFree($0, type: Int32(SOCK_DGRAM.rawValue)) }) { return port }
     }
-    throw .system("find a free port", "64 candidates were taken for UDP")
+    throw .system("find a free port", "all from \(ports.lowerBound) to \(ports.upperBound) are taken")
   }
 
   /// Whether this machine has IPv6 on loopback.
   public static var hasIPv6: Bool { isFree(SocketAddress(ipv6, port: 0)) }
 
-  private static func isFree(_ address: SocketAddress) -> Bool {
-    guard let descriptor = try? boundSocket(address, type: Int32(SOCK_STREAM.rawValue)) else { return false }
+  private static func isFree(_ address: SocketAddress, type: Int32 = Int32(SOCK_STREAM.rawValue)) -> Bool {
+    guard let descriptor = try? boundSocket(address, type: type) else { return false }
     close(descriptor)
     return true
   }
