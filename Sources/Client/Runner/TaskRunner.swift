@@ -148,11 +148,17 @@ public final class TaskRunner {
     privateNetwork?.directLinks = images.blobs.links
     privateNetwork?.tasks = { [unowned self] in tasks.mapValues(\.processes) }
     images.garbageCollector.expected = { [unowned self] in
-      Set((Array(tasks.keys) + awaitingConfig.keys).map(ContainerRequest.name))
+      let sources: [TaskID] = tasks.filter { ($0.value as? DockerTask)?.isPreparing == true }.keys.map {
+        TaskID(allocation: $0.allocation, task: $0.task + KeptMounts.sourceSuffix)
+      }
+      return Set((Array(tasks.keys) + awaitingConfig.keys + sources).map(ContainerRequest.name))
     }
     interpreters.configEvaluated = { [unowned self] in resume($0, with: $1) }
     cores.processes = { [weak self] in self?.processes(of: $0) }
   }
+
+  /// Nil unless the task is a container that is being started or runs.
+  func container(of id: TaskID) -> DockerTask? { tasks[id] as? DockerTask }
 
   /// Looks for tasks that take too much of the host's disk or memory. Call it every few seconds.
   public func checkResources() {
@@ -522,7 +528,7 @@ public final class TaskRunner {
         usage.handleRunning(given, processes: tasks[id]?.processes, isRecovered: isRecovered)
         if given.copy == nil { privateNetwork?.handleRunning(given, processes: tasks[id]?.processes) }
       case .paused(let isFrozen): if pauses.explains(id, isFrozen: isFrozen) { return }
-      case .network, .message, .hook, .checked, .openPorts, .probed, .consulStatuses, .notWritten: break
+      case .network, .message, .hook, .checked, .openPorts, .probed, .consulStatuses, .notWritten, .imageVolumes: break
       }
       report(id, outcome)
     }

@@ -40,6 +40,7 @@ public final class VolumePlugins {
     renewal = DelayedCall(on: loop, after: .minutes(1)) { [weak self, volumes] in
       self?.loop.submitWork(in: .bulk) {
         VolumeImage.renewReservations(in: volumes)
+        FormerCopies(in: volumes).eraseExpired(at: Loop.wallNow())
       } completion: { [weak self] _ in
         if self?.renewal != nil { self?.scheduleRenewal() }
       }
@@ -75,7 +76,6 @@ public final class VolumePlugins {
   /// Calls `completion` once, and never synchronously.
   public func perform(_ directive: VolumeDirective, completion: @escaping (VolumeOutcome) -> Void) {
     let volume = directive.volume
-    let path = "\(volumes)/\(directive.volume.id)"
     switch (directive.action, volume.plugin) {
     case (.check, _): verify(volume, completion)
     // A volume without a plugin was only registered, so its files are left alone.
@@ -85,16 +85,14 @@ public final class VolumePlugins {
         in: .disk, { [volumes] in Self.make(volume, in: volumes, formerPath: directive.formerPath) },
         completion: completion)
     case (.delete, "mkdir"):
-      let image = VolumeDirectories(parent: volumes, id: volume.id).image
+      let directories: VolumeDirectories = VolumeDirectories(parent: volumes, id: volume.id)
       deletions.enqueue { [self] in
-        loop.submitWork(in: .bulk) { [volumes] () -> VolumeOutcome in
-          for copy in FormerCopy.all(below: volumes) where copy.volumeID == volume.id {
-            HostSystem.removeTree("\(volumes)/\(copy.name)")
+        loop.submitWork(in: .bulk) { () -> VolumeOutcome in
+          var gone: HostVolumeConfig = volume
+          do { if volume.isErased { try directories.erase() } else { gone.path = try directories.setAside() } } catch {
+            return .failure("\(error)")
           }
-          image.remove()
-          if image.exists { return .failure("cannot remove all files in \(image.directory)") }
-          HostSystem.removeTree(path)
-          return FileTree.status(path) == nil ? .done(volume) : .failure("cannot remove all files in \(path)")
+          return .done(gone)
         } completion: { [self] in
           completion($0)
           deletions.next()

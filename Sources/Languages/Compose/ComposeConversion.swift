@@ -24,6 +24,8 @@ public struct ComposeHost {
   public var remembered: (String) -> String? = { _ in nil }
   /// The application that this conversion is to replace, which may be empty. Nil if the job is not being released.
   public var running: ComposeRunning?
+  /// By service, the folders with data that the file does not name, such as the `VOLUME`s of its image.
+  public var keptFolders: [String: [String]] = [:]
   /// The item of the job's variable in which the job finds a secret, given the secret's name and value.
   public var secretItem: (_ name: String, _ value: String) -> String = { name, _ in name }
   /// Where a path leads when all its links are followed, as far as it exists.
@@ -131,6 +133,10 @@ public struct ComposeConversion {
   public let secrets: [Secret]
   public let volumes: [Volume]
   public let mounts: [ComposeMount]
+  /// By label, the source of each volume; see `ComposeRunning.sources`.
+  public let sources: [String: String]
+  /// By service, the targets of the writable mounts that are left out because the image has their sources.
+  public let sourceMounts: [String: [String]]
   /// The values of `-host` that apply: those given, or else the running version's.
   public let hosts: [String]
   /// In the order in which they have to be built.

@@ -47,6 +47,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case instancesUnknown = "instances-unknown"
     case outOfMemory = "out-of-memory"
     case volumeChanged = "volume-changed"
+    case unkeptFolder = "unkept-folder"
     case volumeHeld = "volume-held"
     case volumeLost = "volume-lost"
     case volumeDiverged = "volume-diverged"

@@ -28,7 +28,9 @@ struct JobDiagnostics {
       causes.append(failure)
     }
     if causes.isEmpty, let systemJobWithoutInstances { causes = [systemJobWithoutInstances] }
-    let warnings = observed.groups.flatMap { [memoryKill(in: $0), changedVolume(of: $0), incompleteTemplate(in: $0)] }
+    let warnings = observed.groups.flatMap {
+      [memoryKill(in: $0), changedVolume(of: $0), unkeptFolder(of: $0), incompleteTemplate(in: $0)]
+    }
     causes += (warnings + [deployments.waitingDiagnostic(isExplained: !causes.isEmpty)]).compactMap { $0 }
     guard !causes.isEmpty else { return [] }
     let emptyGroups = job.details?.job.groups.filter { $0.count == 0 }.map { $0.name } ?? []

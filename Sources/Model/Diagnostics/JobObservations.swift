@@ -34,6 +34,8 @@ final class JobObservations {
     var memoryKill: TaskProblem?
     /// Where the group has used host volumes. Nil if it has no volume, and for system and sysbatch jobs.
     var volumeUse: VolumeUse?
+    /// One of `TaskState.imageVolumes`, for a running Compose service.
+    var unkeptFolder: (allocation: Allocation, path: String)?
     /// By task: the newest problem of an allocation that has not ended, and how many have one.
     var taskProblems: NameMap<(newest: TaskProblem, count: Int)> = [:]
     /// Allocations that have failed and were not replaced: the newest, and how many.
@@ -247,6 +249,9 @@ final class JobObservations {
     if job.details == nil, !groups.contains(where: { $0.name == name }) { groups.append(Group(name: name)) }
     guard let position = groups.indices.first(where: { groups[$0].name == name }) else { return }
     groups[position].volumeUse?.add(allocation)
+    if !allocation.isTerminal, job.isCompose, let path = allocation.taskStates()[name]?.imageVolumes.first {
+      groups[position].unkeptFolder = (allocation, path)
+    }
     if hasWatchedFailed, allocation.nextAllocation == nil, allocation.desiredStatus == .run || status == .lost,
       let since = isCurrent(allocation) ? allocation.troubledSince(at: now) : isLive ? job.submitTime : nil
     {
@@ -384,6 +389,7 @@ final class JobObservations {
     row.namespace = job.key.namespace
     row.name = job.name
     row.type = job.type
+    row.isCompose = job.isCompose
     row.version = version
     row.isPeriodic = job.isPeriodic
     row.isParameterized = job.isParameterized

@@ -143,7 +143,12 @@ struct NodeObservations {
   /// The driver, disk and memory diagnostics of a node that is ready.
   private var hostDiagnostics: [Diagnostic] {
     guard row.status == Node.ready else { return [] }
-    let pressure = node.attribute(Pressure.attribute).map(Pressure.init)?.diagnostics(on: row.name) ?? []
+    var pressure = node.attribute(Pressure.attribute).map(Pressure.init)?.diagnostics(on: row.name) ?? []
+    for index in pressure.indices where pressure[index].kind == .diskFull && !node.formerCopies.isEmpty {
+      let megabytes: Int64 = node.formerCopies.compactMap(\.bytes).reduce(0, +) >> 20
+      pressure[index].remedy +=
+        " Former copies of volumes take \(megabytes) MB; 'nomad volume copies -delete' erases them."
+    }
     return ([driverDiagnostic].compactMap(\.self) + pressure).map { original in
       var diagnostic = original
       diagnostic.nodeID = row.id

@@ -18,7 +18,13 @@ public struct JobOutline: Record, Sendable {
     /// The earlier version to go back to. The version before a rolling restart has the same specification, so
     /// reverting to it would fix nothing.
     var stableVersion: UInt64? {
-      job.isRestart ? nil : job.revertTarget(among: versions.filter { $0.version < job.version })?.version
+      guard !job.isRestart else { return nil }
+      // A failed scaling is mended by the version before it, although that is the same release.
+      let earlier: [Job] = versions.filter { $0.version < job.version }
+      let history: ReleaseHistory = ReleaseHistory(([job] + earlier).map(\.definition))
+      let former: ReleaseHistory.Entry? = history.entries[0].release.kind == .scaling ? nil : history.former
+      guard let former, former.definition.isStable else { return job.revertTarget(among: earlier)?.version }
+      return former.release.version
     }
   }
 
@@ -29,6 +35,8 @@ public struct JobOutline: Record, Sendable {
   var submitTime = WallTime(unixNanoseconds: 0)
   var createIndex: UInt64 = 0, modifyIndex: UInt64 = 0
   var details: Details?
+  /// Whether `nomad deploy` has made the job of a Compose file.
+  var isCompose: Bool = false
 
   public init() {}
 
@@ -36,6 +44,7 @@ public struct JobOutline: Record, Sendable {
   public init(_ job: Job, versions: [Job], source: JobSource? = nil, zones: TimeZones, at now: WallTime) {
     key = job.key
     name = job.name
+    isCompose = job.specification.definition.isCompose
     parentID = job.parentID
     type = job.type
     isStopped = job.isStopped
@@ -104,26 +113,20 @@ extension PeriodicSchedule.Launch {
 }
 
 extension JobOutline {
-  /// Whether `nomad deploy` has made the job of a Compose file.
-  var isCompose: Bool {
-    guard let details, let source = details.source, source.format == "json" else { return false }
-    // It records the commit if it knows one, and submits a Compose file as JSON, with this key in `meta`.
-    return source.hasCommit || details.job.specification.definition[json: \.meta][JobAccess.metaKey] != nil
-  }
-
   /// What the job's author calls a group.
   var groupNoun: String { isCompose ? "service" : "group" }
 
   /// The subcommand that releases the job again, with its options.
   var releaseWords: [String] {
-    guard let source = details?.source else { return ["job run"] }
-    if isCompose { return ["deploy", "-name=" + key.id.forShell] }
-    return [source.hasCommit ? "deploy" : "job run"] + source.runOptions
+    guard let details, let source = details.source else { return ["job run"] }
+    if isCompose, source.format == "json" { return ["deploy", "-name=" + key.id.forShell] }
+    let isDeployed: Bool = details.job.specification.definition.releaseBlock != nil || source.hasCommit
+    return [isDeployed ? "deploy" : "job run"] + source.runOptions
   }
 }
 
 extension JobSource {
-  fileprivate var hasCommit: Bool { variables.hasPrefix(TimelineEntry.commitPrefix) }
+  fileprivate var hasCommit: Bool { Release.commit(inVariables: variables) != nil }
 
   /// The options with which the file was submitted. A value that is long or may be a secret is left for the user to
   /// fill in, and so is the name of a variable file, which is not stored.
@@ -135,7 +138,9 @@ extension JobSource {
       let hasLogin = value.contains(":") && value.contains("@") && !value.contains("@sha256:")
       return "-var " + "\(name.prefix(100))=\(isSecret || hasLogin || value.utf8.count > 200 ? "..." : value)".forShell
     }
-    let files = hasCommit ? variables.drop { $0 != "\n" } : variables[...]
-    return options + (files.allSatisfy(\.isWhitespace) ? [] : ["-var-file FILE"])
+    let hasFiles: Bool = variables.split(whereSeparator: \.isNewline).contains {
+      $0.first != "#" && !$0.allSatisfy(\.isWhitespace)
+    }
+    return options + (hasFiles ? ["-var-file FILE"] : [])
   }
 }

@@ -173,6 +173,8 @@ extension Overview {
     public var traffic: Traffic?
     /// Whether nomadd runs the job for a feature of its own.
     public var isInternal = false
+    /// See `JobDefinition.isCompose`.
+    public var isCompose: Bool = false
     /// The newest first.
     public var runs: [Run] = []
     /// The next periodic launch.
@@ -210,6 +212,7 @@ extension Overview {
       field("Names", &names)
       field("Traffic", &traffic)
       field("IsInternal", &isInternal)
+      field("IsCompose", &isCompose)
       field("Runs", &runs)
       field("NextAt", &nextAt)
       field("Index", &index)

@@ -42,7 +42,8 @@ public struct VolumeBackupObservations: Sendable {
     var diagnostic = Diagnostic(.repositoryReadOnly, .warning, "Cluster", "It only reads its repository of backups.")
     diagnostic.cause = "It was rebuilt or recovered, or another cluster has taken over. It restores, but saves nothing."
     diagnostic.remedy =
-      "In a rehearsal, leave it so. If the other cluster is gone, run '\(RepositoryFindings.takeOverCommand)'."
+      "Except in a rehearsal, a rebuilt cluster takes over once the other has missed three backups. "
+      + "If that is gone, '\(RepositoryFindings.takeOverCommand)' does so now."
     diagnostics = [diagnostic]
   }
 
@@ -92,27 +93,26 @@ public struct VolumeBackupObservations: Sendable {
   public mutating func add(_ copy: AbandonedCopy, of history: VolumeHistory, on node: Node) {
     if copy.path.isEmpty, node.status == Node.down, history.volume.node != node.id {
       var diagnostic = Self.diagnostic(
-        .volumeDiverged, .warning, history, "Its former host \(node.name) must stay off.")
+        .volumeDiverged, .warning, history, "Its former host \(node.name) may still serve the old copy.")
       diagnostic.cause =
-        "If that starts without reaching the servers, it serves the old copy, and those writes are lost."
-      diagnostic.remedy = "Start it only when its link to the servers works, or when no visitors can reach it."
+        "If that is only cut off from the servers, its tasks run on, and the volume lacks their writes."
+      diagnostic.remedy = "Make sure that it is off. After a boot, it waits for the servers."
       diagnostic.nodeID = "\(node.id)"
       return diagnostics.append(diagnostic)
     }
-    let copies = FormerCopy.all(in: node.attribute(FormerCopy.attribute)).filter { $0.volumeID == history.id }.map(
-      \.name)
+    let copies = node.formerCopies.filter { $0.volumeID == history.id }.map(\.name)
     // Without a path, the leader has died before it could store what the node has found.
     let last = node.volumeIDs.values.contains(history.id) ? nil : copies.max { ($0.count, $0) < ($1.count, $1) }
     guard let name = copy.path.isEmpty ? last : copies.first(where: { copy.path.hasSuffix("/" + $0) }) else { return }
-    let verb = copy.path.isEmpty ? "may have been" : "was"
-    var diagnostic = Self.diagnostic(
-      .volumeDiverged, .error, history, "Its copy on \(node.name) \(verb) written to after it had been replaced.")
+    let verb = copy.path.isEmpty ? "may have" : "has"
+    var diagnostic = Self.diagnostic(.volumeDiverged, .error, history, "Its copy on \(node.name) \(verb) newer data.")
+    func text(_ time: WallTime) -> String { GoTime(unixSeconds: time.unixSeconds).text ?? "" }
     diagnostic.cause =
-      "What tasks have stored there since \(GoTime(unixSeconds: copy.since.unixSeconds).text ?? "") is only in "
+      "What tasks have stored there since \(text(copy.divergedAt))\(copy.lastWrite.map { ", and until \(text($0))," } ?? "") is only in "
       + "\(copy.path.isEmpty ? name : copy.path). The application's current data may refer to it."
-    let place = history.volume.config.bytes > 0 ? "the file 'image' there, with 'mount -o loop,ro'" : "that folder"
     diagnostic.remedy =
-      "Take what you need from \(place). Then delete it with '\(diagnostic.command("volume copies -delete", name))'."
+      "'\(diagnostic.command("volume restore -name rescue", name))' makes it a volume, and without -name it replaces the "
+      + "current data. '\(diagnostic.command("volume copies -delete", name))' deletes it."
     diagnostic.nodeID = "\(node.id)"
     diagnostic.since = copy.since.unixMilliseconds
     diagnostics.append(diagnostic)

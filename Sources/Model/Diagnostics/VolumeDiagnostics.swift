@@ -68,6 +68,17 @@ extension JobDiagnostics {
     return nil
   }
 
+  /// Names a folder of a Compose service that is in no volume, and so in no backup.
+  func unkeptFolder(of group: JobObservations.Group) -> Diagnostic? {
+    guard let (allocation, path) = group.unkeptFolder else { return nil }
+    var diagnostic: Diagnostic = observed.diagnostic(
+      .unkeptFolder, .warning, "The files of \(group.name) in \(path) are in no volume.")
+    diagnostic.setAllocation(allocation)
+    diagnostic.cause = "Its image declares that folder as a VOLUME. No backup has it, and it stays behind on its host."
+    diagnostic.remedy = "Run 'nomad deploy', which takes the files into a volume."
+    return diagnostic
+  }
+
   /// A host volume that a live allocation needs, and that its node no longer offers.
   func missingVolume(of allocation: Allocation) -> String? {
     guard !allocation.isTerminal, let node = nodes[allocation.nodeID]?.node else { return nil }

@@ -180,8 +180,7 @@ final class AgentShell: LoopDelegate {
     let findDockerDirectory = runner?.findEngineDirectory
     let volumesDirectory = runner?.diskWatch.volumesDirectory ?? ""
     loop.submitWork(in: .outside) {
-      () -> (volumes: [(name: String, disk: HostStatistics.Disk)], engine: HostStatistics.Disk?, copies: [FormerCopy])
-      in
+      () -> (volumes: [(name: String, disk: HostStatistics.Disk)], engine: HostStatistics.Disk?, copies: String) in
       func measure(_ path: String) -> HostStatistics.Disk? { HostStatistics.disk(device: "", mountPoint: path) }
       var disks: [(name: String, disk: HostStatistics.Disk)] = []
       for (name, path) in volumes {
@@ -192,7 +191,7 @@ final class AgentShell: LoopDelegate {
         }
         disks.append((name, disk))
       }
-      return (disks, findDockerDirectory?().flatMap(measure), FormerCopy.all(below: volumesDirectory))
+      return (disks, findDockerDirectory?().flatMap(measure), FormerCopies(in: volumesDirectory).survey())
     } completion: { [unowned self] measured in
       host.isMeasuringVolumes = false
       let before = host.pressure.text
@@ -204,11 +203,10 @@ final class AgentShell: LoopDelegate {
       host.pressure.readOnlyVolume = readOnly.first { agent.client?.hasWriter(ofVolume: $0) == true }
       guard exitStatus == nil else { return }
       updatePressureAttribute(after: before, at: loop.moment)
-      let copies = measured.copies.prefix(FormerCopy.listedMax).map(\.name).joined(separator: ",")
-      guard copies != host.formerCopies else { return }
-      host.formerCopies = copies
-      agent.setAttributes(
-        copies.isEmpty ? [] : [NodeAttribute(FormerCopy.attribute, copies)], of: .copies, at: loop.moment)
+      runner?.prefetcher.setDiskShort(measured.engine.map(percent) ?? 0 >= 90)
+      let all = [(FormerCopy.attribute, measured.copies), (KeptImage.attribute, runner?.prefetcher.keptImages ?? "")]
+      let kept: [NodeAttribute] = all.filter { !$0.1.isEmpty }.map { NodeAttribute($0.0, $0.1) }
+      if exchange(&host.kept, with: kept) != kept { agent.setAttributes(kept, of: .copies, at: loop.moment) }
     }
   }
 

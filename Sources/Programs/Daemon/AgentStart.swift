@@ -146,6 +146,7 @@ struct AgentStart {
     }
     try SetUpDirectory.requireSecureSettings(of: configuration)
     try ServerSecrets.checkAuthority(of: configuration)
+    if configuration.isClient, configuration.server.isRehearsal { try RehearsalFence.raise() }
     let platform = configuration.platformAttributes()
     let membership = try StoredMembership(configuration, resolved, at: loop.moment)
     configuration.server.initialManagementSecret = membership.managementSecret
@@ -460,7 +461,7 @@ struct AgentStart {
       NodeAttribute("nomad.version", NomadVersion.client), GroupOrder.attribute,
       NodeAttribute.nomaddMarker, NodeAttribute("unique.hostname", HostSystem.name),
       NodeAttribute(PushedImage.attribute, NomadVersion.architecture), VolumeOrder.companionsAttribute,
-      VolumeOrder.probeAttribute, NodeAttribute.fetchesImages, NodeAttribute.keepsHistory,
+      VolumeOrder.probeAttribute, NodeAttribute.fetchesImages, NodeAttribute.keepsHistory, KeptPath.attribute,
       NodeAttribute(Node.nomaddVersionAttribute, ProgramVersion.own),
       NodeAttribute(RebootAbility.attribute, HostReboot.ability.rawValue),
     ]

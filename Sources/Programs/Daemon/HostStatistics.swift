@@ -69,8 +69,8 @@ struct HostStatistics {
   var pressure = Pressure()
   /// Prevents concurrent measurements of the host volumes, so that a hanging file system blocks one thread at most.
   var isMeasuringVolumes = false
-  /// The value of `FormerCopy.attribute`.
-  var formerCopies = ""
+  /// The attributes that list the former copies of volumes, and the kept images.
+  var kept: [NodeAttribute] = []
 
   /// Measures the host, and updates `pressure`. `directory` is where the agent's data is stored, if anywhere. The
   /// result is nil the first time, which only begins the count of processor time, and if `/proc` cannot be read.

@@ -112,6 +112,8 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   case changedCopyIsForgotten
   /// A move or a restore stops a database while a step of its job runs.
   case changeIgnoresStep
+  /// A restore is only in its leader's memory, so that no other leader finishes it.
+  case restoreIsNotRecorded
   /// A node obeys an order to remove data, although a later order to keep it has arrived first.
   case lateRemovalObeyed
 
@@ -123,6 +125,10 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   case stepNotAwaited
   /// A node that does not answer counts as having fetched its images.
   case silenceCountsAsFetched
+  /// Stops and starts push releases out of an application's history.
+  case pausesCountAsReleases
+  /// A rolling restart runs the steps again.
+  case restartRepeatsSteps
   /// A reboot takes every server for healthy.
   case rebootIgnoresHealth
 
@@ -139,6 +145,8 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   package static let ofReleases: [PlantedBug] = [
     .finishedStepCollected, .stepNotAwaited, .silenceCountsAsFetched, .rebootIgnoresHealth,
   ]
+  /// The bugs found by the simulation of rollbacks, restarts and restores.
+  package static let ofRollbacks: [PlantedBug] = [.pausesCountAsReleases, .restartRepeatsSteps, .restoreIsNotRecorded]
   /// The bugs found by the simulation of failing tasks.
   package static let ofTasks: [PlantedBug] = [
     .nestingUnchecked, .writesDoNotWait, .parentsLaunch, .restartsDoNotPause, .restartAnsweredEarly, .exitForgotten,

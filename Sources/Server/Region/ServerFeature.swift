@@ -14,12 +14,15 @@ public enum ServerFeature: Sendable {
   case reboots
   /// It keeps the versions that scalings make apart from a job's releases.
   case scalingHistory
+  /// It keeps the stops and starts of an application apart from its releases.
+  case releaseRecords
 
   /// The oldest `RegionMachine.protocolVersion` that is released and has it. nomadd 0.2.0 has 7, and Nomad counts as 0.
   fileprivate var firstVersion: Int {
     switch self {
     case .signedIdentities, .alerts, .orderedGroups, .preparedReleases, .reboots: 7
     case .scalingHistory: 8
+    case .releaseRecords: 9
     }
   }
 }

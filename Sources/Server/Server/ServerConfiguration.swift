@@ -83,6 +83,8 @@ public struct ServerConfiguration: Sendable {
   public var rootKeyLifetime: Interval?
   /// Lines of events that are kept for later subscribers; 0 turns the event stream off.
   public var eventBufferSize = 100
+  /// The cluster is a copy of one that still runs, so it never takes that one's repository over by itself.
+  public var isRehearsal: Bool = false
 
   /// The secret of the management token that the first leader makes by itself. Nil: `ACL.Bootstrap` makes one.
   public var initialManagementSecret: String?

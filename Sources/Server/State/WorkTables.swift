@@ -40,17 +40,14 @@ struct JobHistory: TableRecord {
   init(_ key: JobKey) { self.key = key }
 
   /// Drops the oldest untagged version beyond the limit, or the second oldest if the oldest is the only stable one.
-  /// Rolling restarts and scalings have limits of their own, so that they do not push out submitted versions.
+  /// Each `JobDefinition.Shelf` has a limit of its own.
   mutating func add(_ job: Job, keeping length: Int) {
     versions.insert(job, at: versions.firstIndex { $0.version < job.version } ?? versions.count)
     guard versions.count > Self.restartsKept else { return }
-    let isRestart = job.isRestart
-    let isScaling = job.origin == .scaling
-    let untagged = versions.indices.filter {
-      versions[$0].tagName == nil && versions[$0].isRestart == isRestart
-        && (versions[$0].origin == .scaling) == isScaling
-    }
-    guard untagged.count > (isRestart ? Self.restartsKept : length), let oldest = untagged.last else { return }
+    let shelf: JobDefinition.Shelf = job.shelf
+    let untagged = versions.indices.filter { versions[$0].tagName == nil && versions[$0].shelf == shelf }
+    let limit: Int = shelf == .restarts ? Self.restartsKept : length
+    guard untagged.count > limit, let oldest = untagged.last else { return }
     let isOnlyStable = versions[oldest].isStable && untagged.count { versions[$0].isStable } == 1
     versions.remove(at: untagged[untagged.count - (isOnlyStable ? 2 : 1)])
   }

@@ -58,7 +58,9 @@ final class ComposeShop: CustomStringConvertible {
     let conversion = try ComposeConversion.convert([path], hosts: ["web:8000=shop.example.com"], on: host)
     volumes = conversion.volumes.map(\.name)
     let request = JobFileRequest(name: "job", bytes: Array(conversion.job.utf8), random: RandomSource(seed: 0))
-    return JSONValue.object(["Job": .object(try request.parse().get())]).text()
+    var job: JSONObject = try request.parse().get()
+    job["Release"] = ["Compose": true]
+    return JSONValue.object(["Job": .object(job)]).text()
   }
 
   func role(of task: TaskSpecification) -> TaskRole {

@@ -224,7 +224,7 @@ public final class DataScenario: Scenario {
 }
 
 /// The leader's restic. It keeps nothing, because a restore is only checked for where and when it takes effect.
-private struct VirtualRepository: RepositoryTool {
+struct VirtualRepository: RepositoryTool {
   func open(_ repository: BackupRepository, for origin: StateOrigin) -> BackupRepository {
     var opened = repository
     (opened.id, opened.stateID) = ("volumes", "state")

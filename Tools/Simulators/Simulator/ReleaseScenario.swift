@@ -57,12 +57,15 @@ public final class ReleaseScenario: Scenario {
       """
   }
 
-  private static func plan(ofHost number: Int, servers: Int, _ plantedBug: PlantedBug?) -> AgentPlan {
+  static func plan(ofHost number: Int, servers: Int, _ plantedBug: PlantedBug?) -> AgentPlan {
     func addresses(_ port: UInt16) -> [SocketAddress] {
       (0..<servers).map { SocketAddress(AgentPlan.host($0), port: port) }
     }
     var server = AgentPlan.ServerPlan(bootstrapExpect: servers, join: addresses(AgentPlan.gossipPort))
-    server.adjust = { $0.region.testOverrides.plantedBug = plantedBug }
+    server.adjust = {
+      $0.region.testOverrides.plantedBug = plantedBug
+      $0.repositoryTool = VirtualRepository()
+    }
     var client = AgentPlan.ClientPlan(servers: number < servers ? [] : addresses(AgentPlan.rpcPort))
     (client.driver, client.offersPorts) = ("docker", true)
     client.attributes = [

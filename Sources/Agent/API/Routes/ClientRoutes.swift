@@ -194,6 +194,8 @@ extension APIRequest {
   private func queryFile(at path: String, _ projection: Projection) throws(APIFailure) -> RouteAction {
     var request = try allocationRequest()
     request.path = path
+    request.task = text("written_by")
+    request.wantsWritten = !request.task.isEmpty
     return try read(projection, request)
   }
 

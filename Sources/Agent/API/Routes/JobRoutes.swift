@@ -88,6 +88,7 @@ extension APIRequest {
     request.wantsDiffs = try flag("diffs")
     request.baseVersion = try value("diff_version")
     request.baseTag = text("diff_tag")
+    request.wantsReleases = try flag("releases")
     return try read(.wholeRequiring(.versions, Shapes.versions, .all, missing: "job versions not found"), request)
   }
 

@@ -57,6 +57,7 @@ extension APIRequest {
     var request = VolumeDeletion()
     request.volumeID = id
     request.isForced = try flag("force")
+    request.erases = try flag("erase")
     return try write(.whole(Shapes.index, .index), request)
   }
 

@@ -57,6 +57,9 @@ extension SettingBlock {
       "trusted_networks", .list(of: .network), \.agent.api.trustedNetworks,
       "Callers in these networks are admitted without TLS, may make changes without ACLs, and read metrics."),
     Setting(
+      "rehearsal", .boolean, \.server.isRehearsal,
+      "Containers reach nothing outside this host, and backups never resume. `nomadd rebuild --rehearse` sets it."),
+    Setting(
       "private_network", .privateRange, optional: \.privateRange,
       "The range of the tasks' private network, or `off`. The same on all agents; `nomadd init` and `join` set it."),
   ]

@@ -8,6 +8,9 @@ enum StartBarrier: Hashable, Sendable {
   /// This is batch work after a reboot, and no server has answered yet. A power cut may have erased a whole run from
   /// the record.
   case unconfirmedWork
+  /// It writes to a volume after a reboot, and no server has answered yet. The volume may have been restored elsewhere
+  /// meanwhile, and then every write here would be lost.
+  case unconfirmedVolume
 }
 
 /// Why all tasks of an allocation restart together. The group's services are deregistered meanwhile. A later case

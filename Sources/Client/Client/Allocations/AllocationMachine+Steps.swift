@@ -14,6 +14,9 @@ extension AllocationMachine {
     isPostponed = false
     startBarrier = findStartBarrier(context)
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
+    if startBarrier == .unconfirmedVolume, tasks.contains(where: { $0.phase == .lost }) {
+      reportWait("Waiting for servers", "Its volume may have been replaced while this host was off", at: now)
+    }
     take(context, at: now.instant)
     advanceTasks(context, at: now, &effects, into: &out)
     services.takeConsulResults(at: now)
@@ -33,7 +36,9 @@ extension AllocationMachine {
     if context.isHostShuttingDown { return .hostShutdown }
     if context.hasServerAnswered { return nil }
     if context.isIdentityUnconfirmed { return .unconfirmedIdentity }
-    return recovery == .afterReboot && (job.type.runsToCompletion || allocation.isStep) ? .unconfirmedWork : nil
+    guard recovery == .afterReboot else { return nil }
+    if job.type.runsToCompletion || allocation.isStep { return .unconfirmedWork }
+    return writesToDynamicVolume(on: context.host) ? .unconfirmedVolume : nil
   }
 
   /// Updates what follows from the host and the time.
@@ -256,7 +261,9 @@ extension AllocationMachine {
     defer { remainingBudget -= meter.spent + WorkMeter.processCost }
     do throws(TaskFailure) {
       if let failure = network.failure ?? services.failure ?? tasks[index].missingSecret { throw failure }
-      out.append(.start(try specification(of: tasks[index], context.host, meter)))
+      var task: TaskSpecification = try specification(of: tasks[index], context.host, meter)
+      task.service = serviceInstance(of: tasks[index].task, after: context.predecessors)
+      out.append(.start(task))
     } catch {
       handle(.failed(error), of: name, at: now, &effects)
     }
@@ -301,6 +308,7 @@ extension AllocationMachine {
       rendered: run.rendered, written: run.written)
     result.run = run.state.restarts
     result.runsOnce = !run.repeats(in: job.type) || allocation.isStep
+    result.service = serviceInstance(of: run.task)
     result.wantsAddress = services.defined.contains { $0.owner.task == run.task.name }
     return result
   }

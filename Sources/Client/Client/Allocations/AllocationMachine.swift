@@ -37,6 +37,8 @@ struct AllocationMachine: Sendable {
     var diskSources: [AllocationID] = []
     /// The allocation that had the sticky disk has been garbage-collected, or is on another node.
     var isDiskMissing = false
+    /// See `ServiceInstance.predecessors`.
+    var predecessors: [Allocation] = []
   }
 
   var allocation: Allocation
@@ -263,6 +265,7 @@ struct AllocationMachine: Sendable {
     case .hook: break
     case .message(let text, let details): tasks[index].addEvent(TaskEventType.driver, text, details, at: now)
     case .checked, .openPorts, .probed, .consulStatuses, .network: break
+    case .imageVolumes(let paths): tasks[index].state.imageVolumes = paths
     case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
     case .paused(let isPaused):
       tasks[index].isPaused = isPaused
@@ -299,7 +302,7 @@ struct AllocationMachine: Sendable {
     case .failed(let failure):
       tasks[index].addEvent(failure, at: now)
       if tasks[index].stop != nil { return tasks[index].end(at: now) }
-      finishRun(index, failure.isFinal ? .final : .failure, at: now, &effects)
+      finishRun(index, failure.isFinal ? .final : .notStarted, at: now, &effects)
     }
   }
 
@@ -330,6 +333,7 @@ struct AllocationMachine: Sendable {
     var policy = RestartTracker.policy(of: run.task, in: group, job.type)
     // A step has no deadline, so endless attempts would keep its release open forever.
     if allocation.isStep { policy.mode = "fail" }
+    if staysInPlace { RestartTracker.makePatient(&policy, after: ending) }
     let isRepeated = allocation.mayEnd ? run.isSidecar : run.repeats(in: job.type)
     let decision = tasks[index].tracker.next(
       ending, policy, isRepeated: isRepeated, at: now.instant, using: &effects.random)

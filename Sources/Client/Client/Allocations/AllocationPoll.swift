@@ -63,6 +63,12 @@ struct AllocationPoll: Sendable {
     server = address
     startedAt = core.now
     var request = EncodedFields(of: NodeRequest(core.persisted.nodeID, secretID: core.persisted.secretID))
+    // A follower may not know yet that the volume has been replaced.
+    if !core.allocations.hasServerAnswered,
+      core.allocations.machines.values.contains(where: { $0.startBarrier == .unconfirmedVolume })
+    {
+      requiresLeader = true
+    }
     // The epoch is not sent to the leader, because it belongs to the server that is normally queried.
     if !requiresLeader { request.append(NodeDigest.epochField, epoch) }
     query.sendQuery(

@@ -41,12 +41,22 @@ extension AllocationMachine {
     }
   }
 
+  /// Only such a volume can be restored on another host.
+  func writesToDynamicVolume(on host: TaskHost) -> Bool {
+    group.volumes.values.contains { request in
+      let name: String = request.sourceName(forIndex: allocation.index ?? 0)
+      return request.type != "csi" && !request.isReadOnly && host.volumes.contains { $0.name == name && !$0.id.isEmpty }
+    }
+  }
+
   fileprivate var isStopping: Bool { mustStop || ending != nil }
 
   /// Whether a task's `config` has mounts. Only its driver knows their sources, so they are taken to be shared with the
   /// former instance of the same name, and with no other.
   fileprivate var hasDriverMounts: Bool {
-    tasks.contains { run in ["volumes", "mount", "mounts"].contains { run.task.config[$0] != nil } }
+    tasks.contains { run in
+      ["volumes", "mount", "mounts"].contains { run.task.config[$0] != nil } || !run.task.keptPaths.isEmpty
+    }
   }
 
   /// The host volumes that the allocation may write to. They are told apart by path, which two names can share.

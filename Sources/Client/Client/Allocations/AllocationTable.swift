@@ -357,7 +357,8 @@ struct AllocationTable: Sendable {
       isIdentityUnconfirmed: isIdentityUnconfirmed, isNodeIDTaken: isNodeIDTaken,
       isHostShuttingDown: isHostShuttingDown, isNeededAsPlugin: isNeededAsPlugin(machine),
       hasDependantsAtShutdown: isHostShuttingDown && !runningDependants(of: machine).isEmpty,
-      portConflict: portConflict(of: machine), diskSources: holders, isDiskMissing: isDiskMissing(among: holders))
+      portConflict: portConflict(of: machine), diskSources: holders, isDiskMissing: isDiskMissing(among: holders),
+      predecessors: predecessors(of: machine))
   }
 
   /// Whether a stopping allocation still holds one of this one's ports. The servers reassign ports while tasks are

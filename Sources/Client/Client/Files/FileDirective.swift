@@ -45,6 +45,8 @@ public enum FileDirective: Hashable, Sendable {
 public enum FileQuery: Hashable, Sendable {
   /// Answer: `Files`
   case list(AllocationID, path: String)
+  /// What the task's container has written at a path of its own. Answer: `Files`
+  case written(TaskID, path: String)
   /// Answer: `Info`
   case stat(AllocationID, path: String)
   /// Resource usage of these tasks; answer: `Stats`

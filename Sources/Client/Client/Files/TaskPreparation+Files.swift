@@ -83,22 +83,40 @@ extension TaskPreparation {
         "volumes: a task can have \(Self.mountsMax) mounts, whose destinations have \(Self.destinationBytesMax) bytes "
           + "together; mount a directory in place of many")
     }
-    let requests = Dictionary(group.volumes.values.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
     return try task.volumeMounts.map { mount throws(TaskFailure) in
-      let name = replacing(mount.volume)
-      guard let request = requests[name] else {
-        throw TaskFailure(.setup, "volumes: the group has no volume \(name.quoted)")
-      }
-      let source = request.sourceName(forIndex: allocation.index ?? 0)
-      let mounted = host.path(ofVolume: source, for: allocation.id).map {
-        NodeVolume(name: source, path: $0, isReadOnly: request.accessMode.hasSuffix("reader-only"))
-      }
-      guard let volume = request.type == "csi" ? mounted : host.volumes.first(where: { $0.name == source }) else {
-        throw TaskFailure(.setup, "volumes: \(request.type) volume validation error: missing \(source)")
-      }
+      let volume: NodeVolume = try volume(named: replacing(mount.volume))
       return TaskMount(
         source: volume.path, destination: replacing(mount.destination),
-        isReadOnly: volume.isReadOnly || request.isReadOnly || mount.isReadOnly, mode: replacing(mount.propagation))
+        isReadOnly: volume.isReadOnly || mount.isReadOnly, mode: replacing(mount.propagation))
     }
+  }
+
+  /// See `TaskSpecification.keptPaths`.
+  func keptPaths() throws(TaskFailure) -> [TaskMount] {
+    try task.keptPaths.prefix(Self.mountsMax).map { kept throws(TaskFailure) in
+      let volume: NodeVolume = try volume(named: kept.volume)
+      // The client works beside the volume's directory, so that has to be its own.
+      guard !volume.id.isEmpty, volume.path.pathParts.contains(where: { $0.hasPrefix(volume.id) }), !volume.isReadOnly
+      else {
+        throw TaskFailure(.setup, "volumes: \(KeptPath.metaKey) needs a writable volume of the plugin mkdir")
+      }
+      return TaskMount(source: volume.path, destination: kept.path, isReadOnly: false, mode: "")
+    }
+  }
+
+  /// The volume of the group's `volume` block with this name.
+  private func volume(named name: String) throws(TaskFailure) -> NodeVolume {
+    guard let request = group.volumes.values.first(where: { $0.name == name }) else {
+      throw TaskFailure(.setup, "volumes: the group has no volume \(name.quoted)")
+    }
+    let source = request.sourceName(forIndex: allocation.index ?? 0)
+    let mounted = host.path(ofVolume: source, for: allocation.id).map {
+      NodeVolume(name: source, path: $0, isReadOnly: request.accessMode.hasSuffix("reader-only"))
+    }
+    guard var volume = request.type == "csi" ? mounted : host.volumes.first(where: { $0.name == source }) else {
+      throw TaskFailure(.setup, "volumes: \(request.type) volume validation error: missing \(source)")
+    }
+    volume.isReadOnly = volume.isReadOnly || request.isReadOnly
+    return volume
   }
 }

@@ -36,6 +36,10 @@ public struct DiskSurvey: Hashable, Sendable {
   public var isFirst = false
   /// Whether it is all but full, or will be within seconds.
   public var isCritical = false
+  /// For a file system that was filled between two looks: by how much it has grown, and by each volume's name, the size
+  /// of the files that were made meanwhile.
+  public var jump: Int = 0
+  public var newFiles: [String: Int] = [:]
 
   public init(device: UInt64, capacity: Int, used: Int) {
     self.device = device
@@ -61,6 +65,13 @@ struct DiskLedger: Sendable {
     latest = survey
     defer { history = [survey] + history.prefix(Self.historyMax - 1) }
     var growth: [DiskSurvey.User: Int] = [:]
+    for (name, size) in survey.newFiles where survey.isCritical && size > max(0, survey.jump / 2) {
+      growth[.volume(name)] = size
+    }
+    if !growth.isEmpty {
+      hasBlamed = true
+      return growth
+    }
     for earlier in history where survey.isCritical {
       // One that is new counts from its first size, because a volume may have been moved here.
       for (user, size) in earlier.users where user != .formerCopies && user != .keptLogs {

@@ -17,6 +17,8 @@ extension AllocationRequest {
     let machine = try machine(in: core)
     let query = FileQueryID(request: id)
     switch method {
+    case .fileSystemList where wantsWritten:
+      core.emit(.files(.ask(query, .written(TaskID(allocation: machine.id, task: task), path: path))))
     case .fileSystemList: core.emit(.files(.ask(query, .list(machine.id, path: path))))
     case .fileSystemStat: core.emit(.files(.ask(query, .stat(machine.id, path: path))))
     case .allocationsStats: core.emit(.files(.ask(query, .usage(machine.id, tasks: tasks(of: machine)))))

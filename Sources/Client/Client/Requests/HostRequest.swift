@@ -53,6 +53,7 @@ struct HostRequest: Record {
       var volume = HostVolumeConfig()
       volume.id = copy.name
       volume.plugin = "mkdir"
+      volume.isErased = true
       core.emit(.volume(VolumeDirective(action: .delete, volume: volume, pool: "", formerPath: nil)))
       return .done
     default:

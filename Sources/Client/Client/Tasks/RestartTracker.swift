@@ -6,6 +6,8 @@ struct RestartTracker: Hashable, Sendable {
   enum Ending: Hashable {
     case success
     case failure
+    /// It could not be started, which the host may be to blame for.
+    case notStarted
     /// Retrying cannot help.
     case final
   }
@@ -35,6 +37,18 @@ struct RestartTracker: Hashable, Sendable {
     policy.delay = .seconds(15)
     policy.mode = "fail"
     return policy
+  }
+
+  /// See `AllocationMachine.staysInPlace`. A crash costs at most half a minute. Starts that keep failing for about a
+  /// minute, which outlasts a restart of the engine, still give the instance to another host.
+  static func makePatient(_ policy: inout RestartPolicy, after ending: Ending) {
+    guard policy.attempts > 0 else { return }
+    if ending == .notStarted {
+      policy.attempts = max(policy.attempts, 15)
+    } else {
+      policy.mode = "delay"
+      policy.interval = min(policy.interval, .seconds(30))
+    }
   }
 
   /// `isRepeated`: the task must keep running, so that even a success is followed by a restart.

@@ -72,6 +72,8 @@ public enum TaskReport: Hashable, Sendable {
   /// Consul's status for each service of the allocation, by service ID.
   case consulStatuses([String: ConsulStatus])
   case notWritten(TaskFailure)
+  /// See `TaskState.imageVolumes`.
+  case imageVolumes([String])
 }
 
 /// How a task exited.

@@ -77,6 +77,7 @@ struct TaskPreparation {
     result.driver = task.driver
     result.user = task.user
     result.mounts = try mounts()
+    result.keptPaths = try keptPaths()
     try addPlugin(to: &result)
     result.hasExposedPaths = hasExposedPaths
     result.cpu = allocated.cpu

@@ -59,6 +59,10 @@ public struct TaskSpecification: Hashable, Sendable {
   public var files: [File] = []
   /// The volumes that the task mounts.
   public var mounts: [TaskMount] = []
+  /// For each `KeptPath`, its volume as the source.
+  public var keptPaths: [TaskMount] = []
+  /// Nil unless the task is the container of a Compose service.
+  public var service: ServiceInstance?
   /// Nil unless the task is a CSI plugin.
   public var plugin: CSIPaths?
   /// Whether another task could swap a directory that this one mounts for a symbolic link while it starts.
@@ -105,6 +109,9 @@ public struct TaskSpecification: Hashable, Sendable {
   public var logFileMB = 10
 
   public init(id: TaskID) { self.id = id }
+
+  /// Whether its container stays after a run, for the next run and for a successor that takes over its files.
+  public var keepsContainer: Bool { service != nil && !runsOnce && copy == nil }
 
   /// The parent cgroup of plain processes with cgroups v2.
   public static let parentGroup = "nomad.slice"

@@ -128,6 +128,8 @@ struct ContainerMachine {
   private var hasEndedWithoutEngine = false
   /// The exit to report if the container of an earlier agent has been removed, as by `docker container prune`.
   private var exitIfGone: TaskExit?
+  /// The engine lacks something that the container refers to, so no later start of it would work.
+  private var isContainerBroken: Bool = false
   private var directives: [Directive] = []
 
   private static let attemptsMax = 6
@@ -381,6 +383,8 @@ struct ContainerMachine {
     if failure.isTransient { return retry(.verifying(attempt: attempt, error: failure.text), after: attempt, at: now) }
     let remedy = ". The host's firewall has lost the engine's rules. \(engine.networkRemedy) on its node"
     let lacksChain = failure.engineCode == .missingFirewallChain
+    isContainerBroken = failure.status == 404
+    if isContainerBroken, task.keepsContainer { return failStart(failure.text, isFinal: false) }
     // In the private network, the chains are made again before the next start.
     failStart(failure.text + (lacksChain ? remedy : ""), isFinal: !lacksChain || task.privateAddress == nil)
   }
@@ -407,6 +411,7 @@ struct ContainerMachine {
     case .running: directives.append(.sendRequest(.wait))
     case .draining: directives.append(.drainLogs)
     case .storing(let exit): directives.append(.store(exit))
+    case .removing(let outcome) where task.keepsContainer && !isContainerBroken: end(outcome)
     case .removingNameConflict, .removing: directives.append(.sendRequest(.remove))
     case .ended: break
     }
@@ -474,6 +479,8 @@ struct ContainerMachine {
     }
     let volumes = (description["Mounts"]?.array ?? []).filter { $0["Type"]?.string == "volume" }
     if !volumes.isEmpty { directives.append(.recordVolumes(volumes.compactMap { $0["Name"]?.string })) }
+    let unkept: [String] = ImageVolume.all(in: description).map(\.volume.path).filter { !KeptPath.isThrowAway($0) }
+    if !unkept.isEmpty, report != nil { directives.append(.report(.imageVolumes(unkept))) }
     enter(.running)
     beginStop(at: now)
   }

@@ -36,7 +36,7 @@ final class DockerGarbageCollector {
     volumesFile = CollectorFile(path: settings.records + "/container-volumes")
     volumes = Set(volumesFile.read())
     images = FetchedImages(
-      file: CollectorFile(path: settings.records + "/images"), delay: imageDelay, engine: engine, locks: locks)
+      records: settings.records, delay: imageDelay, engine: engine, locks: locks)
     if !settings.docker.socket.isEmpty { tasks.start { try await self.collect(every: interval, tasks) } }
   }
 
@@ -84,7 +84,8 @@ final class DockerGarbageCollector {
     else { return false }
     guard hasDirectory(allocation) else { return true }
     let keepsExited = ["docker", "podman"].contains { !settings.docker.applying(to: $0).removesExitedContainers }
-    return engine.loop.now >= recoveryEndsAt && !(keepsExited && container.state == "exited")
+    let isKept: Bool = container.isReusable ? container.state != "running" : keepsExited && container.state == "exited"
+    return engine.loop.now >= recoveryEndsAt && !isKept
   }
 
   /// A stale list is harmless, because the engine refuses to remove a volume that is in use.
@@ -108,6 +109,7 @@ final class DockerGarbageCollector {
     var imageID: String { json["ImageID"]?.string ?? "" }
     var state: String? { json["State"]?.string }
     var allocation: AllocationID? { AllocationID(json["Labels"]?[ContainerRequest.label]?.string ?? "") }
+    var isReusable: Bool { json["Labels"]?[ContainerReuse.label] != nil }
     /// For a pause container, its agent's directory of allocations.
     var pauseOwner: String? { json["Labels"]?[PauseContainer.ownerLabel]?.string }
     var volumes: [String] { (json["Mounts"]?.array ?? []).compactMap { $0["Name"]?.string } }

@@ -40,6 +40,10 @@ final class DockerTask: DriverTask {
   private var prepared: (request: ContainerRequest, image: ImageStore.LocalImage)?
   /// Reported only if the container starts, so that it is not mistaken for the cause of a failure.
   private var volumeWarning: String?
+  /// See `KeptMounts.Outcome.mounts`.
+  private var keptMounts: [TaskMount] = []
+  /// Those of the instance's former container that hold data.
+  private var inheritedVolumes: [ImageVolume] = []
   private var cancelImage: (() -> Void)?
   private var wait: EndpointRequest?
   private var timer: DelayedCall?
@@ -108,6 +112,15 @@ final class DockerTask: DriverTask {
     engine.sendRequest("GET", "/containers/\(machine.container)/json", completion: completion)
   }
 
+  /// See `WrittenFiles.list`.
+  func written(at path: String, completion: @escaping (Result<[FileListing], any Error>) -> Void) {
+    images.tasks.start { [self] in
+      try await WrittenFiles.list(at: path, of: specification, in: machine.container, engine)
+    } completion: {
+      completion($0)
+    }
+  }
+
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand {
     ProcessCommand(
       program: "/proc/\(getpid())/exe",
@@ -115,6 +128,8 @@ final class DockerTask: DriverTask {
         + (isLeftToRelay ? [] : words),
       directory: "/", environment: [:], isRelay: true)
   }
+
+  var isPreparing: Bool { machine.isPreparing }
 
   var processes: TaskProcesses? {
     machine.isRunning || isLeftToRelay ? .inGroup(machine.container, first: machine.process) : nil
@@ -190,6 +205,7 @@ final class DockerTask: DriverTask {
     case .store(let exit): machine.handleExitStored(record.store(exit))
     case .report(let taskReport):
       if taskReport == .started, let volumeWarning { report(.message(volumeWarning, details: [:])) }
+      if taskReport == .started { removeFormerContainers() }
       report(taskReport)
     case .end(var outcome):
       // With cgroups v1, an engine notices only a kill for the container's own limit.
@@ -200,12 +216,22 @@ final class DockerTask: DriverTask {
       detach()
       images.garbageCollector.images.held[specification.id] = nil
       standby.remove(specification.id)
-      pins.release()
-      // `docker cp` needs the mounts of a container that is kept.
-      if case .exited = outcome, !settings.removesExitedContainers { direct.close() } else { direct.remove() }
+      // Copying from a container that is kept needs the sources of its mounts, though not their content.
+      pins.release(leavingMountPoints: specification.keepsContainer)
+      var isKept: Bool = specification.keepsContainer
+      if case .exited = outcome, !settings.removesExitedContainers { isKept = true }
+      if isKept { direct.close() } else { direct.remove() }
       let judged = blame.judge(outcome, daemonRun: outages.daemonRunID, at: now)
       guard case .failed(let failure) = judged else { return report(judged) }
       report(.failed(failure.namingPlugin(of: specification.driver)))
+    }
+  }
+
+  /// The engine refuses to remove one that still runs, which is then left to `DockerGarbageCollector`.
+  private func removeFormerContainers() {
+    for predecessor in specification.service?.predecessors ?? [] {
+      let name: String = ContainerRequest.name(TaskID(allocation: predecessor.id, task: specification.id.task))
+      engine.sendRequest("DELETE", "/containers/\(name.percentEncoded())?v=1") { _ in }
     }
   }
 
@@ -294,7 +320,12 @@ final class DockerTask: DriverTask {
       do throws(TaskFailure) {
         let body = try makeCreateBody()
         create(volumes: (prepared?.request.volumesToCreate ?? [])[...], failed: finish) { [self] in
-          engine.sendRequest("POST", "/containers/create?name=\(machine.container)", body, completion: finish)
+          guard specification.keepsContainer else {
+            engine.sendRequest("POST", "/containers/create?name=\(machine.container)", body, completion: finish)
+            return
+          }
+          images.tasks.start { [self] in finish(try await ContainerReuse(body).create(named: machine.container, engine))
+          }
         }
       } catch {
         machine.handleFailure(error)
@@ -420,16 +451,34 @@ final class DockerTask: DriverTask {
   private func findImage(_ config: DockerConfig, seccomp: String?) {
     cancelImage.take()?()
     let reserved = images.takeReservation(of: specification)
-    cancelImage = images.tasks.start { [self] in
-      try await images.provide(
-        config, for: specification.identity.owner, pushed: specification.pushedImage, reserved: reserved, in: directory
-      ) { [self] text in
+    cancelImage = images.tasks.start { [self] () -> ImageStore.LocalImage in
+      let warn = { [self] (text: String) in
         if machine.isPreparing { report(.message(text, details: ["image": config.image])) }
       }
+      let image: ImageStore.LocalImage = try await images.provide(
+        config, for: specification.identity.owner, pushed: specification.pushedImage, reserved: reserved, in: directory,
+        emitEvent: warn)
+      guard let service: ServiceInstance = specification.service else { return image }
+      if specification.pushedImage == nil {
+        images.garbageCollector.images.kept.add(image.id, named: config.image, for: service)
+      }
+      let kept: KeptMounts = KeptMounts(task: specification, config: config, allocations: allocations, engine: engine)
+      let hasFiles: Bool = !specification.keptPaths.isEmpty || !image.volumes.isEmpty
+      let former: KeptMounts.FormerContainer? = hasFiles ? try await kept.formerContainer() : nil
+      let outcome: KeptMounts.Outcome = try await kept.provide(from: image, after: former)
+      keptMounts = outcome.mounts
+      inheritedVolumes = (former?.imageVolumes ?? []).map(\.volume).filter { !KeptPath.isThrowAway($0.path) }
+      for remark in outcome.remarks { warn(remark) }
+      return image
     } completion: { [self] result in
       switch result {
       case .success(let image):
         var config = config
+        var specification = specification
+        specification.mounts += keptMounts
+        config.volumes.removeAll { bind in
+          keptMounts.contains { bind.fields(separatedBy: ":").dropFirst().first == $0.destination }
+        }
         // Use the image's ID, because another archive may take its name before the container is created.
         let isLoaded = !config.hostArchive.isEmpty || config.texts["load"]?.isEmpty == false
         if isLoaded || specification.pushedImage != nil { config.image = image.id }
@@ -494,13 +543,15 @@ final class DockerTask: DriverTask {
       }
       let pinned = try pins.pinSources(
         in: body, allowsVolumes: settings.allowsVolumes, hostVolumes: specification.mounts.map(\.source),
-        on: request.engine)
+        keptVolumes: specification.keptPaths.map(\.source), on: request.engine)
       try request.rejectSeparatorsInMounts(in: pinned)
       let complete = addDirectOutput(to: try pins.provide(request.tmpfsMounts, in: pinned), of: request, image: image)
       let volumes = ImageVolume.all(
-        image.volumes, missingIn: complete, of: directory.id, isPodman: request.isPodman)
+        image.volumes, missingIn: complete, of: directory.id, isPodman: request.isPodman
+      ).map { own in inheritedVolumes.first { $0.path == own.path } ?? own }
       images.garbageCollector.adopt(volumes: volumes.map(\.name))
-      volumeWarning = volumes.warning
+      // The status names those of a Compose service, and its next deploy takes them over.
+      volumeWarning = specification.service == nil ? volumes.warning : nil
       return volumes.mounted(in: complete)
     } catch {
       guard error.step == .driver else { throw error }

@@ -9,6 +9,7 @@ final class FetchedImages {
   /// The ID of each current task's image, which may have no container yet.
   var held: [TaskID: String] = [:]
   var reservations = ImageReservations()
+  var kept: KeptImages
   /// By ID, with the names under which the client fetched them.
   private var images: NameMap<(lastUse: Instant, names: [String])> = [:]
   /// A line for each image: its ID and its names, with spaces between them.
@@ -19,8 +20,9 @@ final class FetchedImages {
   private let locks: ImageLocks
   private var isSweeping = false
 
-  init(file: CollectorFile, delay: Interval?, engine: DockerEngine, locks: ImageLocks) {
-    self.file = file
+  init(records: String, delay: Interval?, engine: DockerEngine, locks: ImageLocks) {
+    file = CollectorFile(path: records + "/images")
+    kept = KeptImages(file: CollectorFile(path: records + "/kept-images"))
     self.delay = delay
     self.engine = engine
     self.locks = locks
@@ -40,7 +42,8 @@ final class FetchedImages {
 
   /// `used` has the image ID of each container.
   func sweep(used: [String]) async throws {
-    for image in used + held.values + reservations.images(at: engine.loop.now) { recordUse(of: image) }
+    kept.giveWay(to: Set(used + held.values))
+    for image in used + held.values + reservations.images(at: engine.loop.now) + kept.ids { recordUse(of: image) }
     guard let delay, !isSweeping else { return }
     isSweeping = true
     defer { isSweeping = false }

@@ -30,8 +30,16 @@ public final class ImagePrefetcher {
 
   init(_ images: ImageStore) { self.images = images }
 
+  /// The value of `KeptImage.attribute`.
+  public var keptImages: String { images.garbageCollector.images.kept.attribute }
+
+  /// While the engine's disk is short, the images of former releases are no longer kept.
+  public func setDiskShort(_ isShort: Bool) { images.garbageCollector.images.kept.isDiskShort = isShort }
+
   /// Serves `NodeCall.fetchImages`. The images are fetched side by side, so a wrong one does not wait for a large one.
+  /// A request without any says that its job has been removed.
   public func fetch(_ request: ImageFetch, completion: @escaping Completion) {
+    if request.images.isEmpty { images.garbageCollector.images.kept.forget(request.job) }
     serve(request, completion) { [self] image in
       do {
         let local = try await provide(image, for: request.job)
@@ -47,8 +55,16 @@ public final class ImagePrefetcher {
 
   /// Serves `NodeCall.resolveImage`.
   public func resolve(_ request: ImageFetch, completion: @escaping Completion) {
-    serve(request, completion) { [images] in
-      ImageFetchProgress(digest: try await images.digest(of: Self.config($0), for: request.job))
+    serve(request, completion) { [self] image in
+      let isPinned: Bool = image.wantsVolumes && image.image.contains("@")
+      var progress: ImageFetchProgress = ImageFetchProgress()
+      if !isPinned { progress.digest = try await images.digest(of: Self.config(image), for: request.job) }
+      guard image.wantsVolumes else { return progress }
+      // Only the image tells its volumes. The release is likely to need it on this node anyway.
+      var pinned: TaskImage = image
+      if !progress.digest.isEmpty { pinned.image += "@" + progress.digest }
+      progress.volumes = try await provide(pinned, for: request.job).volumes
+      return progress
     }
   }
 

@@ -6,7 +6,8 @@ import Workload
 /// A directory that an image declares as a `VOLUME`, and at which its task mounts nothing.
 ///
 /// The engine would give each container an empty volume there, and a restart makes a new container. So the volume gets
-/// a name that is the same for all runs of the task. `DockerGarbageCollector` removes it after the allocation.
+/// a name that is the same for all runs of the task, and a Compose service inherits that of its former container.
+/// `DockerGarbageCollector` removes it once its allocation is gone and no container has it.
 struct ImageVolume: Hashable {
   let name: String
   /// The canonical path in the container.
@@ -19,6 +20,19 @@ struct ImageVolume: Hashable {
     let checksum = FNV.hash64("\(task.task):\(path)".utf8)
     name = "\(Self.prefix)\(task.allocation)_\(String(checksum, radix: 16))"
     self.path = path
+  }
+
+  private init(name: String, path: String) {
+    self.name = name
+    self.path = path
+  }
+
+  /// Those of a container that the engine has described, each with its directory on the host.
+  static func all(in description: JSONValue) -> [(volume: Self, directory: String)] {
+    (description["Mounts"]?.array ?? []).compactMap { mount in
+      guard let name: String = mount["Name"]?.string, owner(of: name) != nil else { return nil }
+      return (Self(name: name, path: mount["Destination"]?.string ?? ""), mount["Source"]?.string ?? "")
+    }.sorted { $0.0.path < $1.0.path }
   }
 
   /// The allocation that owns the engine's volume of this name; nil if that is not an `ImageVolume`.

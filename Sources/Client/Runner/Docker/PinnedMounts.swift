@@ -31,9 +31,10 @@ final class PinnedMounts {
   }
 
   /// Takes and returns the body of `POST /containers/create`. With `allowsVolumes`, the job's own mounts may lead
-  /// anywhere. `hostVolumes` are the paths of the task's host volumes.
+  /// anywhere. `hostVolumes` are the paths of the task's host volumes, and `keptVolumes` those of its `KeptPath`s.
   func pinSources(
-    in body: JSONValue, allowsVolumes: Bool = false, hostVolumes: [String] = [], on engine: EngineProfile = .docker
+    in body: JSONValue, allowsVolumes: Bool = false, hostVolumes: [String] = [], keptVolumes: [String] = [],
+    on engine: EngineProfile = .docker
   )
     throws(TaskFailure) -> JSONValue
   {
@@ -57,7 +58,10 @@ final class PinnedMounts {
     for index in mounts.indices {
       guard let source = mounts[index]["Source"]?.string else { continue }
       let options = mounts[index]["BindOptions"]
-      if options?["NonRecursive"]?.bool == true, !allowsVolumes {
+      // Another job may mount the whole volume, and put a link in the place of an entry.
+      if !allowsVolumes, keptVolumes.contains(where: { source.hasPrefix($0 + "/") }) {
+        mounts[index]["Source"] = .string(try pin(source, inOneOf: keptVolumes, followsHost: false))
+      } else if options?["NonRecursive"]?.bool == true, !allowsVolumes {
         let followsHost = options?["Propagation"]?.string == "rslave"
         mounts[index]["Source"] = .string(try pin(source, inOneOf: hostVolumes, followsHost: followsHost))
       } else {
@@ -261,10 +265,11 @@ final class PinnedMounts {
     return path.parts.first?.utf8.elementsEqual(own.utf8) == true
   }
 
-  func release() {
+  func release(leavingMountPoints: Bool = false) {
     count = 0
     resolved = [:]
-    Self.release(parent)
+    guard leavingMountPoints else { return Self.release(parent) }
+    for name in FileTree.names(in: parent) { HostSystem.unmount("\(parent)/\(name)") }
   }
 
   static func releaseAll(of id: AllocationID, in allocations: String) {

@@ -67,6 +67,13 @@ public final class AllocationFiles {
   public func perform(_ directive: FileDirective) {
     switch directive {
     case .ask(let id, .usage(let allocation, let tasks)): measure(allocation, tasks, for: id)
+    case .ask(let id, .written(let task, let path)):
+      guard let container: DockerTask = runner.container(of: task) else {
+        return receiver.answerFiles(id, .failure(FileFailure(500, "Task not running")))
+      }
+      container.written(at: path) { [weak self] result in
+        self?.receiver.answerFiles(id, result.map(FileListing.reply).mapError { FileFailure(500, "\($0)") })
+      }
     case .ask(let id, let query):
       let allocations = allocations
       loop.submitWork(in: .replies) {
@@ -176,7 +183,7 @@ public final class AllocationFiles {
     switch query {
     case .list(let id, let path): try FileListing.list(path, in: AllocationTree(allocations, id))
     case .stat(let id, let path): try FileListing.describe(path, in: AllocationTree(allocations, id))
-    case .usage: throw FileFailure(500, "not a file request")
+    case .usage, .written: throw FileFailure(500, "not a file request")
     }
   }
 

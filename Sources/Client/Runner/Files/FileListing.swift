@@ -33,6 +33,10 @@ struct FileListing: Record {
         FileTree.status("\(place)/\(name)").map { FileListing(name, $0) }
       }
     }
+    return reply(with: files)
+  }
+
+  static func reply(with files: [FileListing]) -> [UInt8] {
     var reply: [UInt8] = []
     Fields.write(into: &reply) { $0.derived(ReplyField.files.name, files, .neverNil) }
     return reply
@@ -88,5 +92,14 @@ struct FileListing: Record {
     } catch {
       return binary
     }
+  }
+}
+
+extension FileListing {
+  /// For a file of a container, of which nothing else is known.
+  init(_ path: String, isDirectory: Bool) {
+    var kind: stat = stat()
+    kind.st_mode = isDirectory ? S_IFDIR : S_IFREG
+    self.init(path, kind)
   }
 }

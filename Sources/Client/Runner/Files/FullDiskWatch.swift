@@ -23,6 +23,8 @@ public final class FullDiskWatch {
   /// By device: the usage at the last check, and the last survey of one that is tight.
   private var samples: [UInt64: (used: Int, at: Instant)] = [:]
   private var surveys: [UInt64: (disk: DiskSurvey, at: Instant)] = [:]
+  /// By device: the usage and the time when it last had enough room.
+  private var roomyAt: [UInt64: (used: Int, at: WallTime)] = [:]
   private var lastDuration = Interval.zero
   private var isSurveying = false
 
@@ -47,6 +49,8 @@ public final class FullDiskWatch {
       let free = disk.capacity - disk.used
       let isTight = free <= disk.capacity / 10 + 1
       let last = surveys[disk.device]
+      if path == directory { keepReserve(on: disk) }
+      if !isTight { roomyAt[disk.device] = (disk.used, loop.wall) }
       guard isTight || free < perSecond * 60 else {
         // A writer may pause between its bursts.
         if let last, now - last.at > .minutes(1) { surveys[disk.device] = nil }
@@ -63,14 +67,34 @@ public final class FullDiskWatch {
     }
   }
 
+  /// The reserve is given up only after a survey, which stops the writer that would take it too.
+  private func keepReserve(on disk: DiskSurvey) {
+    let reserve: DiskReserve = DiskReserve(in: directory)
+    let size: Int = DiskReserve.megabytes(onDiskOf: disk.capacity)
+    let free: Int = disk.capacity - disk.used
+    let isSurveyed: Bool = surveys[disk.device].map { $0.disk.isCritical && loop.now - $0.at >= .seconds(2) } == true
+    if volumes().isEmpty || (isSurveyed && free <= size) {
+      reserve.release()
+    } else if free > disk.capacity / 10 + 2 * size, size > 0, !reserve.exists {
+      loop.submitWork(in: .disk, { reserve.make(megabytes: size) }, completion: {})
+    }
+  }
+
   private func survey(_ given: DiskSurvey, at path: String) {
     let start = loop.now
     isSurveying = true
     askEngine { [self] containers, stored in
       let places: [Place] = containers + volumes().map { (.volume($0.name), $0.path) }
+      let roomy: (used: Int, at: WallTime)? = given.isCritical && given.isFirst ? roomyAt[given.device] : nil
       loop.submitWork(in: .outside) { [directory, volumesDirectory, store] () -> DiskSurvey in
         var disk = given
-        let copies = FormerCopy.all(below: volumesDirectory).map {
+        if let roomy {
+          disk.jump = given.used - roomy.used
+          for case (.volume(let name), let path) in places where Self.device(of: path) == disk.device {
+            disk.newFiles[name] = Self.megabytes(madeIn: path, since: roomy.at)
+          }
+        }
+        let copies = FormerCopies(in: volumesDirectory).all.map {
           Place(.formerCopies, "\(volumesDirectory)/\($0.name)")
         }
         disk.users = Self.measure(places + copies + Self.places(in: directory), on: disk.device)
@@ -153,6 +177,19 @@ public final class FullDiskWatch {
     return root[3].split(separator: ",").first { $0.hasPrefix("upperdir=/") }.map { String($0.dropFirst(9)) }
   }
 
+  /// The size of the files that are younger than this. A database changes its large files all the time, so the time of a
+  /// change would blame it.
+  private static func megabytes(madeIn path: String, since time: WallTime) -> Int {
+    let words: [String] = ["find", path, "-xdev", "-type", "f", "-size", "+1M", "-newerct", "@\(time.unixSeconds - 1)"]
+    let call: ProgramCall = ProgramCall(words + ["-exec", "stat", "--format=%W %b", "{}", "+"], within: .seconds(20))
+    let files: [[Int64]] = String(decoding: call.output, as: UTF8.self).split(separator: "\n").map {
+      $0.split(separator: " ").compactMap { Int64($0) }
+    }
+    // A file system that does not know when a file was made says 0.
+    let made: [[Int64]] = files.filter { $0.count == 2 && ($0[0] == 0 || $0[0] >= time.unixSeconds - 1) }
+    return Int(made.reduce(0) { $0 + $1[1] >> 11 })
+  }
+
   private static func device(of path: String) -> UInt64? {
     path.isEmpty ? nil : FileTree.status(path + "/").map { UInt64($0.st_dev) }
   }
@@ -189,9 +226,4 @@ public final class FullDiskWatch {
     }
     return users
   }
-}
-
-extension FormerCopy {
-  /// The copies in a `host_volumes_dir`. Blocks.
-  public static func all(below directory: String) -> [Self] { FileTree.names(in: directory).compactMap(Self.init) }
 }

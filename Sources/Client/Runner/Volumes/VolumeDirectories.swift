@@ -4,7 +4,7 @@ import Glibc
 import Reactor
 import Workload
 
-/// The directories of one volume below `host_volumes_dir`. Nothing here deletes a copy that tasks have used.
+/// The directories of one volume below `host_volumes_dir`. Only `erase` deletes a copy that tasks have used.
 struct VolumeDirectories: Sendable {
   let parent: String
   /// A UUID.
@@ -31,7 +31,29 @@ struct VolumeDirectories: Sendable {
 
   /// Undoes `adopt`, which has set the volume's directory aside at `formerPath`, unless that is empty.
   func reinstate(_ formerPath: String, wasImage: Bool) throws {
-    _ = try retire()
+    _ = try retire(because: .replaced)
+    try install(formerPath, wasImage: wasImage)
+  }
+
+  /// Makes a former copy the volume's directory, and sets aside what that has now.
+  func revive(_ copy: FormerCopy, wasImage: Bool) throws -> VolumeProgress {
+    let copies: FormerCopies = FormerCopies(in: parent)
+    let path: String = copies.path(of: copy)
+    guard FileTree.isDirectory(path) else { throw VolumeFailure("\(copy.name) is no longer there") }
+    let hadImage: Bool = image.exists
+    var progress: VolumeProgress = try retire(because: .replaced)
+    do { try install(path, wasImage: wasImage) } catch {
+      try reinstate(progress.formerPath, wasImage: hadImage)
+      throw error
+    }
+    try flush()
+    copies.erase(copy)
+    progress.path = wasImage ? image.data : home
+    progress.result?.bytes = image.capacity ?? 0
+    return progress
+  }
+
+  private func install(_ formerPath: String, wasImage: Bool) throws {
     guard !formerPath.isEmpty else { return }
     let capacity = wasImage ? VolumeImage(directory: formerPath).capacity : nil
     guard unsafe rename(formerPath, wasImage ? image.directory : home) == 0 else {
@@ -49,7 +71,7 @@ struct VolumeDirectories: Sendable {
     defer { newImage.detach() }
     if capacity != nil { try newImage.attach() }
     let former = current
-    var progress = try retire()
+    var progress = try retire(because: .replaced)
     do {
       if let capacity { try newImage.reserve(for: capacity) }
       guard unsafe rename(source, target) == 0 else { throw VolumeFailure(cannot: "rename \(source)") }
@@ -103,26 +125,59 @@ struct VolumeDirectories: Sendable {
 
   /// Gives the volume's directory, if there is one, a name under which nothing uses it. With `abandonedAt`, it also
   /// tells whether anything in it has changed since.
-  func retire(abandonedAt: WallTime? = nil) throws -> VolumeProgress {
+  func retire(because reason: FormerCopy.Reason, abandonedAt: WallTime? = nil) throws -> VolumeProgress {
     var progress = VolumeProgress()
     progress.result = VolumeSnapshot()
     guard FileTree.status(current) != nil else { return progress }
     let isImage = image.exists
-    if let abandonedAt { progress.hasChanged = mayHaveChanged(isImage ? image.data : home, since: abandonedAt) }
+    if let abandonedAt {
+      progress.lastWrite = lastWrite(in: isImage ? image.data : home)
+      progress.hasChanged = progress.lastWrite.map { $0 > abandonedAt } ?? true
+    }
     let last = FileTree.numbers(in: parent, after: id + ".former-").last ?? 0
     progress.formerPath = "\(home).former-\(last + 1)"
     guard unsafe rename(current, progress.formerPath) == 0 else { throw VolumeFailure(cannot: "rename \(home)") }
     if isImage { VolumeImage(directory: progress.formerPath).detach(shrinking: true) }
+    FormerCopies(in: parent).note(progress.formerPath, reason)
     return progress
   }
 
-  /// True also if that cannot be found out before the leader gives up on the call.
-  private func mayHaveChanged(_ path: String, since time: WallTime) -> Bool {
-    let limit = Loop.monotonicNow() + .seconds(40)
-    let words = ["find", path, "-newermt", "@\(time.unixSeconds)", "-printf", "changed", "-quit"]
-    let find = try? ProgramCall(tool: words) {
-      if Loop.monotonicNow() > limit { throw VolumeFailure("too many files") }
+  /// Nil if that cannot be found out before the leader gives up on the call.
+  private func lastWrite(in path: String) -> WallTime? {
+    let limit: Instant = Loop.monotonicNow() + .seconds(40)
+    var newest: Int?
+    do {
+      try FileTree.walk(BytePath(path)) { _, status, _ in
+        if Loop.monotonicNow() > limit { throw VolumeFailure("too many files") }
+        if let status {
+          newest = max(
+            newest ?? 0, Int(Int32(clamping: status.st_mtim.tv_sec)) * 1_000_000_000 + status.st_mtim.tv_nsec)
+        }
+      }
+    } catch {
+      return nil
     }
-    return find?.isSuccess != true || find?.errors.isEmpty == false
+    return newest.map { WallTime(unixNanoseconds: Int64($0)) }
+  }
+
+  /// Sets the volume aside for `FormerCopy.lifetime`, as well as its older copies. Returns the path of its own copy,
+  /// which is empty if there was nothing to keep.
+  func setAside() throws -> String {
+    let copies: FormerCopies = FormerCopies(in: parent)
+    for copy in copies.all where copy.volumeID == id && copy.reason != .deleted {
+      copies.note(copies.path(of: copy), .deleted)
+    }
+    return try unsafe rmdir(home) == 0 ? "" : retire(because: .deleted).formerPath
+  }
+
+  /// Deletes the volume with its copies, or the one copy whose name is `id`.
+  func erase() throws {
+    let copies: FormerCopies = FormerCopies(in: parent)
+    for copy in copies.all where copy.volumeID == id || copy.name == id { copies.erase(copy) }
+    image.remove()
+    HostSystem.removeTree(home)
+    for path in [image.directory, home] where FileTree.status(path) != nil {
+      throw VolumeFailure("cannot remove all files in \(path)")
+    }
   }
 }

@@ -256,8 +256,11 @@ public final class VolumeWorkers {
         in: .disk,
         { () -> Result<VolumeProgress, NodeFailure> in
           do {
-            return .success(
-              try order.verb == .adopt ? change.run() : directories.retire(abandonedAt: order.abandonedAt))
+            if order.verb == .retire {
+              return .success(try directories.retire(because: .left, abandonedAt: order.abandonedAt))
+            }
+            guard let copy: FormerCopy = FormerCopy(name: order.formerCopy) else { return .success(try change.run()) }
+            return .success(try directories.revive(copy, wasImage: order.volume.bytes > 0))
           } catch {
             return .failure(.refused("\(error)"))
           }

@@ -1,4 +1,5 @@
 import Base
+import Workload
 
 /// The group of a service, and the task that fills its volumes.
 extension ComposeConverter {
@@ -40,10 +41,16 @@ extension ComposeConverter {
         }
       }
     }
-    for position in service.mounts.map(\.volume.position).distinct.sorted() {
+    if !service.kept.isEmpty {
+      group.block("constraint") {
+        $0.set("attribute", expression: "\"${attr.\(KeptPath.attribute.name)}\"")
+        $0.set("operator", "is_set")
+      }
+    }
+    for position in (service.mounts.map(\.volume) + service.kept.map(\.volume)).map(\.position).distinct.sorted() {
       let volume = volumes[position]
       let mounts = service.mounts.filter { $0.volume === volume }
-      let isReadOnly = mounts.allSatisfy(\.isReadOnly)
+      let isReadOnly = !mounts.isEmpty && mounts.allSatisfy(\.isReadOnly)
       group.block("volume", volume.label) {
         $0.set("type", "host")
         $0.set("source", name(of: volume))

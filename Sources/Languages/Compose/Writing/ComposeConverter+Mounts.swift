@@ -26,8 +26,12 @@ extension ComposeConverter {
       for entry in service[kind]?.elements ?? [] { try read(entry, of: kind, for: service) }
     }
     mountNestedVolumes(of: service)
-    if service.isDatabase, !service.isStep, service.mounts.isEmpty {
-      note("\(service.name) has no volume, so an update or a stop deletes its data.", at: service.value)
+    keepFurtherFolders(of: service)
+    // Only a deploy learns the volumes of an image.
+    if host.running == nil, service.runsDatabase, service.mounts.isEmpty, service.kept.isEmpty {
+      note(
+        "\(service.name) has no volume. 'nomad deploy' gives it one; a job file needs one of its own.",
+        at: service.value)
     }
   }
 
@@ -81,7 +85,7 @@ extension ComposeConverter {
       return service.tmpfs.append((target, try entry["tmpfs"]?["size"]?.byteCount()))
     }
     guard let parsed = mountEntry(entry, at: target, for: service) else {
-      return note("A volume without a name is left out. If it holds data, name it.", at: entry)
+      return keepFolder(target, of: service)
     }
     if let path = parsed.path { return try bind(path, parsed) }
     let (source, isReadOnly) = (parsed.source, parsed.isReadOnly)
@@ -114,17 +118,22 @@ extension ComposeConverter {
 
   @discardableResult
   func mount(_ source: String, at target: String, _ isReadOnly: Bool, for service: ComposeService) -> ComposeVolume {
-    let label = labels[source, default: source.slug]
-    let volume = volumesBySource[source] ?? ComposeVolume(source: source, label: label, position: volumes.count)
-    if volumesBySource.updateValue(volume, forKey: source) == nil { volumes.append(volume) }
-    if volume.users.last?.name != service.name {
-      volume.users.append((service.name, service.position, service["user"]?.text))
-    }
+    let volume: ComposeVolume = volume(of: source, labelled: labels[source, default: source.slug], for: service)
     list(source, at: target, isReadOnly, label: volume.label, for: service)
     if !isReadOnly, !service.mounts.contains(where: { $0.volume === volume && !$0.isReadOnly }) {
       volume.writers += service.count
     }
     service.mounts.append((volume, target, isReadOnly))
+    return volume
+  }
+
+  /// The volume of a source, with the service among its users.
+  func volume(of source: String, labelled label: String, for service: ComposeService) -> ComposeVolume {
+    let volume = volumesBySource[source] ?? ComposeVolume(source: source, label: label, position: volumes.count)
+    if volumesBySource.updateValue(volume, forKey: source) == nil { volumes.append(volume) }
+    if volume.users.last?.name != service.name {
+      volume.users.append((service.name, service.position, service["user"]?.text))
+    }
     return volume
   }
 
@@ -178,7 +187,9 @@ extension ComposeConverter {
       if wasVolume == true || (wasSent != true && !isSourceCode(path, of: service)) { fate = .volume }
     }
     switch fate {
-    case .leftOut(let text): note(text, at: value)
+    case .leftOut(let text):
+      note(text, at: value)
+      if !entry.isReadOnly { sourceMounts[service.name, default: []].append(entry.target) }
     case .refused(let text): throw ComposeError(text, at: value.place)
     case .files(let files):
       let isLacking = keptFiles(for: path, entry.source, at: entry.target, of: service) != nil
@@ -187,8 +198,12 @@ extension ComposeConverter {
         note("\(host.relative(path)) is not here, so that of the running version is used.", at: value)
       }
       if !isLacking, !isMissing(path) { try (value["source"] ?? value).requireLocalChoice(of: "a file") }
-      if !entry.isReadOnly {
-        note("This is sent with the job, so what the container changes in it is lost.", at: value)
+      let mayBeWritten: Bool = !entry.isReadOnly && Self.mayBeWritten(files, at: entry.target)
+      service.sentMounts.append((entry.source, entry.target, mayBeWritten))
+      if mayBeWritten, !Self.seemsDatabase(path) {
+        note(
+          "\(service.name) may write to \(shown), so that is kept in a volume, on one host. If it only reads, add :ro.",
+          at: value)
       }
       list(entry.source, at: entry.target, entry.isReadOnly, label: nil, for: service)
       send(files, from: path, to: entry.target, entry.isReadOnly, for: service)
@@ -244,6 +259,7 @@ extension ComposeConverter {
     }
     if let kept = keptFiles(for: path, entry.source, at: target, of: entry.service) { return .files(kept) }
     let found = host.entry(path)
+    if case .file = found, !entry.isReadOnly, Self.seemsDatabase(path) { return .files(firstContent(of: path, entry)) }
     let isData = Self.seemsData(path, at: target) && (!entry.isReadOnly || found == .missing || isNested)
     let isFolder = if case .folder = found { true } else { false }
     if !isFolder || (entry.isOwn && !isData), let files = files(at: path), !files.isEmpty {
@@ -260,6 +276,16 @@ extension ComposeConverter {
         note: "\(shown) is left out as a part of the source code, so the image has to contain it.")
     }
     return .volume
+  }
+
+  /// What this machine has written to its own copy of a database must not replace that of the cluster. One that is no
+  /// text starts empty, like a folder of data.
+  private func firstContent(of path: String, _ entry: ComposeMountEntry) -> [MountedFile] {
+    let running: ComposeMount? = host.running?.mounts.first { $0.source == entry.source && !$0.files.isEmpty }
+    if let running { return running.files.map { kept($0, in: path) } }
+    if let files: [MountedFile] = files(at: path) { return files }
+    note("\(host.relative(path)) starts empty, without the data that this machine has in it.", at: entry.value)
+    return [MountedFile(path: path, text: "")]
   }
 
   /// Files for development mount the sources over their copy in the image, which some images therefore lack.

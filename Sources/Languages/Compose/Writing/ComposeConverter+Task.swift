@@ -1,5 +1,6 @@
 import Base
 import IngressRecords
+import Workload
 
 /// The task that runs a service's container.
 extension ComposeConverter {
@@ -73,6 +74,11 @@ extension ComposeConverter {
         $0.set("destination", target)
         $0.set("read_only", if: isReadOnly)
       }
+    }
+    if !service.kept.isEmpty {
+      task.comment("The host keeps these paths of the container in those volumes.")
+      let lines: String = service.kept.map { "\($0.volume.label):\($0.path)" }.joined(separator: "\n")
+      task.set("meta", map: [(KeptPath.metaKey, lines)])
     }
     task.append(service.templates)
     try task.block("resources") {

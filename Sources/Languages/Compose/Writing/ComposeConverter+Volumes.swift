@@ -50,14 +50,20 @@ extension ComposeConverter {
         && wantsVolume(entry, isNested: true)
     }
     let former = host.running?.sources ?? [:]
-    let foreign: [String] = (host.running?.foreignVolumes ?? []).filter { $0.hasPrefix(volumePrefix) }
-    var taken = Set(labels.values).union(former.keys).union(foreign.map { String($0.trimmingPrefix(volumePrefix)) })
+    var taken: Set<String> = takenLabels
     for entry in new.sorted(by: { $0.source < $1.source }) where labels[entry.source] == nil {
       let own = former.filter { $0.value == entry.source && !labels.values.contains($0.key) }.keys.min()
       let longer = entry.source.fields("/").suffix(2).joined(separator: "-").slug
       let wanted = taken.contains(entry.usualLabel) && !entry.isOwn && !longer.isEmpty ? longer : entry.usualLabel
       labels[entry.source] = taken.insert(own ?? wanted.unlike(taken)).memberAfterInsert
     }
+  }
+
+  /// Those that a new volume must not get, because they stand for other data.
+  var takenLabels: Set<String> {
+    let foreign: [String] = (host.running?.foreignVolumes ?? []).filter { $0.hasPrefix(volumePrefix) }
+    return Set(labels.values).union((host.running?.sources ?? [:]).keys)
+      .union(foreign.map { String($0.trimmingPrefix(volumePrefix)) })
   }
 
   private func keepRunningVolumes(_ entries: [ComposeMountEntry]) {

@@ -16,6 +16,8 @@ final class ComposeConverter {
   /// Those of all services.
   var mountEntries: [ComposeMountEntry] = []
   var mounts: [ComposeMount] = []
+  /// See `ComposeConversion.sourceMounts`.
+  var sourceMounts: [String: [String]] = [:]
   var routes: [ComposeConversion.Route] = []
   let secrets: ComposeSecrets
   /// See `ComposeConversion.secretFiles`.
@@ -33,7 +35,7 @@ final class ComposeConverter {
   private let surveys: [ComposeSurvey]
 
   /// The folders that the client mounts into every container.
-  private static let reservedTargets = ["/alloc", "/alloc/logs", "/local", "/secrets"]
+  static let reservedTargets = ["/alloc", "/alloc/logs", "/local", "/secrets"]
 
   init(_ project: ComposeProject, notes: ComposeNotes, fence: ComposeFence) throws {
     self.project = project
@@ -73,6 +75,7 @@ final class ComposeConverter {
     for service in services { try readDependencies(of: service) }
     chooseVolumes()
     for service in try startOrder() { try readMounts(of: service) }
+    keepSentFiles()
     for service in services { try requireFreeTargets(of: service) }
     let routing = ComposeRouting(services: services, running: hosts.isEmpty ? host.running : nil)
     let hosts = hosts.isEmpty ? routing.rememberedOptions : hosts
@@ -108,7 +111,8 @@ final class ComposeConverter {
       },
       volumes: volumes.map {
         .init(name: name(of: $0), specification: specification(of: $0).text)
-      }, mounts: mounts, hosts: hosts, builds: builds, routes: routes.distinct, notes: notes.lines,
+      }, mounts: mounts, sources: Dictionary(uniqueKeysWithValues: volumes.map { ($0.label, $0.source) }),
+      sourceMounts: sourceMounts, hosts: hosts, builds: builds, routes: routes.distinct, notes: notes.lines,
       files: project.files, outsideFiles: fence.outsideFiles.sorted(), secretFiles: secretFiles.sorted(),
       inactiveServices: (project.root.peek("services")?.members ?? []).map(\.name).filter { !active.contains($0) },
       localImages: unpulled.map(\.image))
@@ -149,7 +153,7 @@ final class ComposeConverter {
 
   private func requireFreeTargets(of service: ComposeService) throws {
     let bound = service.binds.flatMap { $0.fields(":").dropFirst().prefix(1) }
-    let targets = bound + service.mounts.map(\.target) + service.tmpfs.map(\.target)
+    let targets = bound + service.mounts.map(\.target) + service.tmpfs.map(\.target) + service.kept.map(\.path)
     guard let taken = targets.map(\.normalizedPath).first(where: Self.reservedTargets.contains) else { return }
     throw ComposeError(
       "\(service.name) cannot mount \(taken), because every task has a folder of its own there. Choose another path, "

@@ -35,12 +35,14 @@ struct ComposeRelease {
       let fronts = pairs.filter { $0.backend === service }.map(\.front)
       let partners = fronts + pairs.filter { $0.front === service }.map(\.backend)
       // What a web server shares with its backend are files to serve. Any other volume may hold a database.
-      let written = service.mounts.filter { !$0.isReadOnly }.map(\.volume)
+      let written = service.mounts.filter { !$0.isReadOnly }.map(\.volume) + service.kept.map(\.volume)
+      // A canary would share the folders of the replica that it replaces.
+      let mayShare: Bool = service.count > 1 && !service.kept.contains(where: \.isOwn)
       let isShared = written.allSatisfy { volume in partners.contains { $0.mounts.contains { $0.volume === volume } } }
       // A canary would wait for a second card.
       let wouldGain = (!service.endpoints.isEmpty || !fronts.isEmpty) && !service.wantsDevices
       let order = service["deploy"]?["update_config"]?["order"]
-      service.hasCanary = order.map { $0.text == "start-first" } ?? (wouldGain && (isShared || service.count > 1))
+      service.hasCanary = order.map { $0.text == "start-first" } ?? (wouldGain && (isShared || mayShare))
       service.pausesForVolume = wouldGain && !service.hasCanary && order == nil
       for volume in written where service.hasCanary { volume.writers += 1 }
     }

@@ -48,6 +48,10 @@ final class ComposeService {
   /// The image without its tag, and without the name of Docker's registry.
   let repository: String
   var mounts: [(volume: ComposeVolume, target: String, isReadOnly: Bool)] = []
+  /// Its `KeptPath`s. One that `isOwn` belongs to each replica, and the others hold sent files.
+  var kept: [(volume: ComposeVolume, path: String, isOwn: Bool)] = []
+  /// The entries of its `volumes` whose files travel with the job.
+  var sentMounts: [(source: String, target: String, mayBeWritten: Bool)] = []
   /// The volumes that get their first content from its image.
   var seeds: [(volume: ComposeVolume, path: String)] = []
   /// The `template` blocks of its mounted files, and the entries of `config.volumes` that put them in place.
@@ -113,7 +117,7 @@ final class ComposeService {
 
   /// A host name that every run of an instance has, as an expression; nil for a service that keeps no data.
   var lastingHostName: String? {
-    guard !isOnHost, mounts.contains(where: { !$0.isReadOnly }) else { return nil }
+    guard !isOnHost, mounts.contains(where: { !$0.isReadOnly }) || kept.contains(where: \.isOwn) else { return nil }
     return "\"\(name.slug.prefix(56))\(count > 1 ? "-${NOMAD_ALLOC_INDEX}" : "")\""
   }
 

@@ -26,37 +26,37 @@ public struct TimelineScan: Sendable {
 
   /// Adds the new ones among a job's versions, which have the newest first. `source` finds the file of a version.
   public mutating func add(versions: [Job], source: (UInt64) -> JobSource?) {
+    lazy var history: ReleaseHistory = ReleaseHistory(versions.map(\.definition))
     for (position, job) in versions.prefix(isFirst ? 1 : .max).enumerated()
     where job.jobModifyIndex > index && job.parentID.isEmpty {
-      let earlier = versions.dropFirst(position + 1)
       var entry = TimelineEntry(.change, "version/\(job.createIndex)/\(job.version)", of: job, at: job.submitTime)
       entry.author = job.definition.author.name.forTimeline
-      Self.describe(job, after: earlier, in: &entry)
-      if entry.kind == .release, let variables = source(job.version)?.variables,
-        variables.hasPrefix(TimelineEntry.commitPrefix)
-      {
-        entry.commit = String(variables.dropFirst(TimelineEntry.commitPrefix.count).prefix { $0 != "\n" }).forTimeline
+      // Most jobs have one version, which needs no comparison.
+      var release: Release = Release(recordedIn: job.definition) ?? Release()
+      if job.version > 0 { release = history.entries[position].release }
+      Self.describe(job, release, after: versions.dropFirst(position + 1).first, in: &entry)
+      if entry.kind == .release {
+        entry.commit = (Release.commit(inVariables: source(job.version)?.variables ?? "") ?? release.commit).forTimeline
       }
       entries.append(entry)
     }
   }
 
-  private static func describe(_ job: Job, after earlier: ArraySlice<Job>, in entry: inout TimelineEntry) {
-    let previous = earlier.first.flatMap { $0.version + 1 == job.version ? $0 : nil }
+  private static func describe(_ job: Job, _ release: Release, after earlier: Job?, in entry: inout TimelineEntry) {
+    let previous = earlier.flatMap { $0.version + 1 == job.version ? $0 : nil }
     let changes = previous.map { JobDiff(from: $0.definition, to: job.definition).changes } ?? []
-    if job.isStopped {
-      entry.text = "was stopped"
-    } else if job.isRestart {
-      entry.text = "was restarted"
-    } else if previous?.isStopped == true, changes.isEmpty {
-      entry.text = "was started again"
-    } else if !changes.isEmpty, changes.allSatisfy({ $0.name == "Count" }) {
-      let counts = changes.map { "from \($0.old) to \($0.new)" + ($0.owner.isEmpty ? "" : " (\($0.owner))") }
-      entry.text = "was scaled \(listed(counts))".forTimeline
-    } else {
+    switch job.isStopped ? .stop : release.kind {
+    case .stop: entry.text = "was stopped"
+    case .restart: entry.text = "was restarted"
+    case .start: entry.text = "was started again"
+    case .scaling:
+      let counts = changes.filter { $0.name == "Count" }
+        .map { "from \($0.old) to \($0.new)" + ($0.owner.isEmpty ? "" : " (\($0.owner))") }
+      entry.text = "was scaled \(listed(counts))".trimmed().forTimeline
+    case .deploy, .rollback:
       entry.kind = .release
-      let same = earlier.dropFirst().first { $0.specification.isSame(as: job.specification) }
-      entry.text = same.map { "was reverted to version \($0.version)" } ?? "was released"
+      let isReturn: Bool = release.number < previous?.version ?? 0 && !changes.isEmpty
+      entry.text = isReturn ? "was reverted to version \(release.number)" : "was released"
       var seen: Set<String> = []
       let texts = changes.map(\.text).filter { seen.insert($0).inserted }
       if !texts.isEmpty { entry.detail = "Changed: \(listed(texts)).".forTimeline }

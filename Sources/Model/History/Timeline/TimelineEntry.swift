@@ -71,8 +71,6 @@ public struct TimelineEntry: Record, Hashable, Sendable {
   public var scope = ""
   public var rebootPart = RebootPart.none
 
-  /// The beginning of the line among a version's variables in which `nomad deploy` records the commit.
-  public static let commitPrefix = "# commit "
   /// The repetitions of this many milliseconds are stored as one entry.
   public static let bucket: Int64 = 600_000
 

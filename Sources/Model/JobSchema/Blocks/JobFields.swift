@@ -91,6 +91,8 @@ public final class JobFields: BlockFields {
   public let submittedBy = text("SubmittedBy").orNull.nomaddOnly.stage(.managed).inPlace.hiddenInDiffs
   /// nomadd only: `scaling`, `revert` or `auto-revert` if that has made this version.
   public let originName = text("Origin").orNull.nomaddOnly.stage(.managed).inPlace.hiddenInDiffs
+  /// nomadd only: which release this version is, if `nomad deploy` has made the job.
+  public let releaseBlock = block("Release", nil, ReleaseFields.self).passthrough.nomaddOnly.inPlace.hiddenInDiffs
   /// Counts the changes, from 0.
   public let version = counter("Version").stage(.managed).inPlace.hiddenInDiffs
   /// In nanoseconds since 1970.
@@ -171,6 +173,22 @@ public final class UserInterfaceFields: BlockFields {
 
   private static let linkSchema = BlockSchema(
     "JobUILink", [text("Label", "label").zero, text("Url", "url").zero.posted(as: "URL")])
+}
+
+/// Which release a version of a job is. `nomad deploy` posts its source, and the leader sets the rest.
+public final class ReleaseFields: BlockFields {
+  public static let declaration = BlockDeclaration(ReleaseFields(), "JobRelease")
+
+  /// The same for the versions that differ only by counts, restarts and stops.
+  public let number = counter("Number").zero
+  /// What has made the version: `deploy`, `rollback`, `restart`, `scaling` or `start`.
+  public let kind = text("Kind").zero
+  /// Whether it is made from a Compose file.
+  public let isCompose = flag("Compose").zero
+  /// The commit of the checkout; empty outside Git.
+  public let commit = text("Commit").zero
+  /// What else the next deploy has to know of this one, as JSON.
+  public let inputs = text("Inputs").zero
 }
 
 /// The name of one version of a job.

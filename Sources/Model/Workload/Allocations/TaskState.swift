@@ -23,6 +23,9 @@ public struct TaskState: Record, Hashable, Sendable {
   /// The last `eventsMax`, oldest first.
   public var events = Encoded<[TaskEvent]>()
 
+  /// nomadd only: the paths that its container's image declares as a `VOLUME`, and that are in no host volume.
+  public var imageVolumes: [String] = []
+
   public init(_ state: State) { self.state = state }
 
   public init() {}
@@ -33,6 +36,7 @@ public struct TaskState: Record, Hashable, Sendable {
     field("Events", &events)
     field("Failed", &hasFailed)
     field("FinishedAt", &finishedAt)
+    field("ImageVolumes", &imageVolumes, .omitEmpty)
     field("LastRestart", &lastRestart)
     field.unread("Paused", String.self)
     field("Restarts", &restarts)

@@ -22,6 +22,8 @@ public struct RepositoryFindings: Record, Hashable, Sendable {
   public var writer = ""
   /// When another cluster last wrote in spite of that.
   public var foreignWrite: WallTime?
+  /// For how long the writer had saved nothing at the last look; nil if this cluster is the writer, or has been.
+  public var writerSilence: Interval?
   /// Why the last look has failed; empty if it has not.
   public var failure = ""
 
@@ -33,6 +35,7 @@ public struct RepositoryFindings: Record, Hashable, Sendable {
   public mutating func declare(_ field: inout Fields) {
     field("Writer", &writer)
     field("ForeignWrite", &foreignWrite)
+    field("WriterSilence", &writerSilence, .sparse)
     field("Failure", &failure)
   }
 }

@@ -41,13 +41,22 @@ public struct AbandonedCopy: Record, Hashable, Sendable {
   public var since = WallTime(unixNanoseconds: 0)
   /// Where the node has set it aside with later changes; empty until the node has returned.
   public var path = ""
+  /// The time of the snapshot that has replaced it; nil if none has.
+  public var restoredTo: WallTime?
+  /// See `VolumeProgress.lastWrite`.
+  public var lastWrite: WallTime?
 
   public init() {}
+
+  /// What was written after this time is only in the copy.
+  public var divergedAt: WallTime { restoredTo ?? since }
 
   public mutating func declare(_ field: inout Fields) {
     field("NodeID", &nodeID)
     field("Since", &since)
     field("Path", &path)
+    field("RestoredTo", &restoredTo, .sparse)
+    field("LastWrite", &lastWrite, .sparse)
   }
 }
 
@@ -86,6 +95,9 @@ public struct VolumeHistory: Record, Hashable, Sendable {
   public var abandonedCopies: [AbandonedCopy] = []
   /// When the volume last went back to a snapshot from before a step of its job, such as a migration.
   public var stepsUndoneAt: WallTime?
+  /// The name of the `FormerCopy` that its deletion has left on its node; empty once that is gone.
+  public var deletedCopy: String = ""
+  public var unfinishedRestore: UnfinishedRestore?
 
   /// Stands for the servers' state where a volume's ID is expected.
   public static let stateID = "state"
@@ -118,6 +130,8 @@ public struct VolumeHistory: Record, Hashable, Sendable {
     field("AffordableInterval", &affordableInterval, .sparse)
     field("AbandonedCopies", &abandonedCopies, .sparse)
     field("StepsUndoneAt", &stepsUndoneAt, .sparse)
+    field("DeletedCopy", &deletedCopy, .sparse)
+    field("UnfinishedRestore", &unfinishedRestore, .sparse)
   }
 
   /// The volume's ID.
@@ -159,99 +173,6 @@ public struct VolumeHistory: Record, Hashable, Sendable {
     if let verified = snapshots.first(where: \.isVerified) { kept.insert(verified.id) }
     expired = Array((expired + snapshots.map(\.id).filter { !kept.contains($0) }).suffix(Self.expiredMax))
     snapshots.removeAll { !kept.contains($0.id) }
-  }
-}
-
-/// The request of `Nomadd.ChangeVolume`. The reply has the `ID` of its `VolumeActivity`.
-public struct VolumeChange: Record, Hashable, Sendable {
-  /// `include` and `exclude` concern the schedule. `retire`, `find`, `prune` and `survey` are the leader's own.
-  public enum Action: String, WireEnum, Sendable {
-    case backup, move, restore, include, exclude, retire, prune
-    /// Makes the record name the node that has the volume, after the state has gone back to before a move.
-    case find
-    /// Compares the records with the repository.
-    case survey
-    /// Makes this cluster the repository's writer.
-    case takeOver = "take-over"
-    /// These read `path` in a snapshot. They are not queued, and their reply has `Data` in base64: restic's lines of
-    /// JSON for a directory's entries, or a file's content.
-    case listFiles = "list-files"
-    case readFile = "read-file"
-  }
-
-  public var action = Action.backup
-  /// Empty to include the static volume `name` of the node.
-  public var volumeID = ""
-  /// The destination. For a restore, empty means the volume's own node.
-  public var nodeID = ""
-  /// A prefix of the ID of the snapshot to restore; empty for the newest.
-  public var snapshot = ""
-  /// Restores into a new volume of this name.
-  public var name = ""
-  /// The IDs of further volumes of the same node and namespace: all switch, or none. A request to move may give names.
-  /// For a backup, the leader chooses them.
-  public var companions: [String] = []
-  /// Relative to the volume's top.
-  public var path = ""
-  /// A move or a restore neither waits for its turn, nor for a node that is down to stop answering.
-  public var isForced = false
-
-  /// The limit on the volumes of one change.
-  public static let volumesMax = 32
-  /// The IDs of all volumes that are changed.
-  public var volumeIDs: [String] { [volumeID] + companions }
-
-  public init() {}
-
-  public init(_ action: Action, of volumeID: String) {
-    self.action = action
-    self.volumeID = volumeID
-  }
-
-  public mutating func declare(_ field: inout Fields) {
-    field("Action", &action)
-    field("VolumeID", &volumeID)
-    field("NodeID", &nodeID)
-    field("Snapshot", &snapshot)
-    field("Name", &name)
-    field("Companions", &companions)
-    field("Path", &path, .omitEmpty)
-    field("IsForced", &isForced, .sparse)
-  }
-}
-
-/// The progress of a `VolumeChange`. Only the leader knows it, and a new leader does not continue the change.
-public struct VolumeActivity: Record, Hashable, Sendable {
-  /// How far the change has come.
-  public enum Phase: Sendable {
-    case waiting, working
-    /// It is stopping the volumes' tasks, or has stopped them.
-    case switching
-  }
-
-  /// This is not sent.
-  public var phase = Phase.waiting
-  public var id = ""
-  public var change = VolumeChange()
-  /// The current step in words, or the outcome of a change that has succeeded.
-  public var text = ""
-  /// The compressed bytes that a move has transferred.
-  public var sentBytes: Int64 = 0
-  public var hasEnded = false
-  /// Empty unless the change has failed.
-  public var failure = ""
-  /// `failure` is known not to name the repository. This is not sent.
-  public var isFailurePublic = true
-
-  public init() {}
-
-  public mutating func declare(_ field: inout Fields) {
-    field("ID", &id)
-    field.embed(&change)
-    field("Text", &text)
-    field("SentBytes", &sentBytes)
-    field("HasEnded", &hasEnded)
-    field("Failure", &failure)
   }
 }
 

@@ -54,6 +54,8 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   public var chunkNumber = 0
   /// For `poll`: what the other node has offered at its start.
   public var offer: DirectOffer?
+  /// For `adopt`: the name of the `FormerCopy` to take in place of a new copy.
+  public var formerCopy: String = ""
   /// For `retire`: the time after which a change is to be reported.
   public var abandonedAt: WallTime?
   /// With `abandonedAt`: when the leader has made the order, by its clock.
@@ -88,6 +90,7 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
     field("IsLast", &isLast)
     field("ChunkNumber", &chunkNumber, .sparse)
     field("Offer", &offer, .sparse)
+    field("FormerCopy", &formerCopy, .sparse)
     field("AbandonedAt", &abandonedAt, .sparse)
     field("OrderedAt", &orderedAt, .sparse)
     field("Addresses", &addresses, .sparse)
@@ -112,6 +115,8 @@ public struct VolumeProgress: Record, Hashable, Sendable {
   public var formerPath = ""
   /// After `retire`: the directory has changed since `VolumeOrder.abandonedAt`.
   public var hasChanged = false
+  /// With `hasChanged`: the time of the newest file, by the node's clock; nil if that is not known.
+  public var lastWrite: WallTime?
   /// After `probe`: an address that has answered; empty if none has.
   public var answeringAddress = ""
   private var companions: [Companion] = []
@@ -154,6 +159,7 @@ public struct VolumeProgress: Record, Hashable, Sendable {
     field("Offer", &offer, .sparse)
     field("DirectBytes", &directBytes, .sparse)
     field("HasChanged", &hasChanged, .sparse)
+    field("LastWrite", &lastWrite, .sparse)
     field("AnsweringAddress", &answeringAddress, .sparse)
     field("Path", &path)
     field("FormerPath", &formerPath)

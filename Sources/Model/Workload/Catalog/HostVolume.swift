@@ -61,6 +61,8 @@ public struct HostVolume: Record, Hashable, Sendable {
 
   /// The volume's ID, name, path, plugin and capacity: the fields that its node stores too.
   public var config = HostVolumeConfig()
+  /// nomadd only: the ID of the job for which `nomad deploy` has made the volume. It never changes.
+  public var application: String = ""
   /// The pool of the volume's node; in a request, the pool from which to choose a node.
   public var nodePool = ""
   /// The constraints that a node must meet for the volume to be created on it.
@@ -81,6 +83,7 @@ public struct HostVolume: Record, Hashable, Sendable {
 
   public mutating func declare(_ field: inout Fields) {
     field("Allocations", &allocations, .sparseInJSON)
+    field("Application", &application, .omitEmpty)
     field("Constraints", &conditions, .sparseInJSON)
     field("CreateTime", &createTime)
     field.embed(&indexes)
@@ -106,6 +109,7 @@ public struct HostVolumeStub: Record, Sendable {
   public init(_ volume: HostVolume) { whole = volume }
 
   public mutating func declare(_ field: inout Fields) {
+    field("Application", &whole.application, .omitEmpty)
     field("CapacityBytes", &whole.config.bytes)
     field("CreateTime", &whole.createTime)
     field("ID", &whole.config.id)
@@ -143,6 +147,8 @@ public struct HostVolumeConfig: Record, Hashable, Sendable {
   public var bytes: Int64 = 0
   /// The volume's directory on the host.
   public var path = ""
+  /// nomadd only, in a deletion: the data is not set aside as a `FormerCopy`.
+  public var isErased: Bool = false
 
   public init() {}
 
@@ -153,6 +159,7 @@ public struct HostVolumeConfig: Record, Hashable, Sendable {
     field("Name", &name)
     field("Namespace", &namespace)
     field("NodeID", &nodeID)
+    field("NomaddErase", &isErased, [.omitEmpty, .hidden])
     field("Parameters", &parameters, .sparseInJSON)
     field("PluginID", &plugin)
     field("RequestedCapacityMaxBytes", &bytesMax)

@@ -82,17 +82,11 @@ public struct Deployment: Record, Hashable, Sendable {
     !status.isFinal && groups.values.contains { $0.desiredCanaries > 0 && !$0.isPromoted }
   }
 
-  /// The description of the `running` status while nodes fetch images, before any allocation changes.
-  public static let preparingDescription = "Deployment is fetching images"
-
-  /// The start of the description of a deployment that has not had its turn. What it waits for follows.
-  public static let waitingDescription = "Deployment is waiting for "
+  /// Nil once it may change allocations.
+  public var phase: DeploymentPhase? { DeploymentPhase(description: statusDescription) }
 
   /// Whether it has not begun, because other work on its job's volumes came first.
-  public var awaitsTurn: Bool { statusDescription.hasPrefix(Self.waitingDescription) }
-
-  /// In the description of a failure, this follows the names of the groups that a revert leaves as they are.
-  public static let keptImageText = "may have converted its data, and keeps its new image"
+  public var awaitsTurn: Bool { if case .awaitingTurn = phase { true } else { false } }
 
   /// The description of the `running` status.
   public var runningDescription: String {
@@ -104,17 +98,4 @@ public struct Deployment: Record, Hashable, Sendable {
 
   /// Every group has its desired number of healthy allocations, and none awaits promotion.
   public var isComplete: Bool { groups.values.allSatisfy(\.isRolledOut) }
-}
-
-extension Deployment {
-  /// The causes of failure that diagnostics tell apart. A raw value is the beginning of `statusDescription`.
-  public enum FailureCode: String, CaseIterable, Sendable {
-    case markedByOperator = "Deployment marked as failed"
-    case progressDeadline = "Failed due to progress deadline"
-    /// An image, a secret or a volume is missing. A colon and the reason follow.
-    case preparation = "Failed before anything was stopped"
-  }
-
-  /// Classifies `statusDescription`, since Nomad's record has no field for the cause. Nil for any other description.
-  public var failureCode: FailureCode? { FailureCode.allCases.first { statusDescription.hasPrefix($0.rawValue) } }
 }

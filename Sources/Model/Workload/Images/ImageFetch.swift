@@ -35,6 +35,8 @@ public struct TaskImage: Record, Hashable, Sendable {
   public var pullTimeout = ""
   /// How many instances of the task are going to start on the node.
   public var instances = 0
+  /// For `resolveImage`: the node also fetches the image, to tell its volumes.
+  public var wantsVolumes: Bool = false
 
   public init() {}
 
@@ -52,6 +54,7 @@ public struct TaskImage: Record, Hashable, Sendable {
     field("AuthSoftFail", &toleratesLoginFailure)
     field("PullTimeout", &pullTimeout)
     field("Instances", &instances)
+    field("Volumes", &wantsVolumes)
   }
 }
 
@@ -85,6 +88,8 @@ public struct ImageFetchProgress: Record, Hashable, Sendable {
   public var digest = ""
   /// Why an image cannot be had; empty otherwise.
   public var failure = ""
+  /// The paths that a resolved image declares as a `VOLUME`; nil if that is not known.
+  public var volumes: [String]?
 
   public init() {}
 
@@ -98,5 +103,6 @@ public struct ImageFetchProgress: Record, Hashable, Sendable {
     field("Busy", &isBusy)
     field("Digest", &digest)
     field("Failure", &failure)
+    field("Volumes", &volumes)
   }
 }

@@ -35,6 +35,8 @@ public struct PushedImage: Record, Hashable, Sendable {
   public var pushTime: WallTime?
   /// When the push began that has not finished yet.
   public var uploadTime: WallTime?
+  /// The paths that it declares as a `VOLUME`; nil for a push by 0.2.0.
+  public var volumes: [String]?
 
   /// The node attribute that has the processor of a client which runs pushed images.
   public static let attribute = "nomadd.image_arch"
@@ -51,6 +53,7 @@ public struct PushedImage: Record, Hashable, Sendable {
     field("Serial", &serial)
     field("PushTime", &pushTime)
     field("UploadTime", &uploadTime)
+    field("Volumes", &volumes, .sparse)
   }
 
   /// What a job version records of this image.
@@ -67,7 +70,7 @@ public struct PushedImage: Record, Hashable, Sendable {
     (2...128).contains(blobs.count) && blobs[0].size <= Self.configurationBytesMax
       && blobs.allSatisfy { ImageBlob.isDigest($0.digest) && (1..<1 << 40).contains($0.size) }
       && ImageReference.canonical(name) == name && namespace.isImageText(allowing: "-_", limit: 128)
-      && architecture.isImageText(allowing: "_", limit: 16)
+      && architecture.isImageText(allowing: "_", limit: 16) && (volumes ?? []).joined(separator: " ").utf8.count <= 8192
   }
 
   /// The processor and the layers' digests that an image's configuration names; nil if it is invalid or not for Linux.

@@ -25,12 +25,14 @@ extension Job {
   /// Whether this version brings back one that has run before.
   public var isRollback: Bool { origin == .revert || origin == .automaticRevert }
 
-  /// The copy of this version that a failed deployment reverts to, with the `kept` groups in place of its own. Any
-  /// author is replaced by `auto_revert`.
-  public func automaticallyReverted(keeping kept: [JobGroup]) -> Job {
+  /// The copy of this version that a deployment of the `failed` one reverts to, with the `kept` groups in place of its
+  /// own. Any author is replaced by `auto_revert`.
+  public func automaticallyReverted(from failed: Job?, keeping kept: [JobGroup]) -> Job {
     var copy = untagged.definition
     if !copy.author.isEmpty { copy.author = JobAuthor(name: "auto_revert") }
     copy.origin = .automaticRevert
+    copy.releaseBlock?.kind = Release.Kind.rollback.rawValue
+    if let failed { copy.inheritKeptPaths(from: failed.definition) }
     let names = Set(groups.map { $0.name })
     copy.changeEach(\.groups) { group in
       guard let newer = kept.first(where: { $0.name == group.name }) else { return }

@@ -146,6 +146,7 @@ public final class JobSpecification: Sendable {
     var own = definition
     own.author = other.definition.author
     own.origin = other.definition.origin
+    own.tree["Release"] = other.definition.tree["Release"]
     return own.isEquivalent(to: other.definition)
   }
 }

@@ -58,6 +58,8 @@ public struct AllocationRequest: Record, Sendable {
   public var task = ""
   /// The task's name in a restart request, which uses `TaskName` instead of `Task`.
   public var taskName = ""
+  /// nomadd only: a list is of what the container of `task` has written at `path`, which is a path in the container.
+  public var wantsWritten: Bool = false
   /// A restart includes the tasks that have ended.
   public var isAllTasks = false
   /// The name of the signal to send, such as `SIGHUP`.
@@ -113,6 +115,7 @@ public struct AllocationRequest: Record, Sendable {
     field(.nodeID, &node)
     field("NomaddEndsWithTask", &endsWithTask)
     field("NomaddTimes", &wantsTimes, .sparse)
+    field("NomaddWritten", &wantsWritten, .omitEmpty)
     field("Offset", &offset)
     field("Origin", &origin)
     field("Path", &path)

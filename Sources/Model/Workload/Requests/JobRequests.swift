@@ -81,6 +81,8 @@ public struct JobVersionsRequest: Record, Sendable {
   public var baseTag = ""
   /// The version to compare with; nil for none. Nomad's `DiffVersion`.
   public var baseVersion: UInt64?
+  /// nomadd only: adds the `Release` of each version.
+  public var wantsReleases: Bool = false
 
   public init() {}
 
@@ -89,6 +91,7 @@ public struct JobVersionsRequest: Record, Sendable {
     field("DiffVersion", &baseVersion)
     field("Diffs", &wantsDiffs)
     field(.jobID, &jobID)
+    field("NomaddReleases", &wantsReleases, .omitEmpty)
   }
 }
 

@@ -28,6 +28,8 @@ public struct VolumeDeletion: Record, Sendable {
   public var claimID = ""
   /// Forget the volume even if its node cannot be asked to delete it.
   public var isForced = false
+  /// nomadd only: see `HostVolumeConfig.isErased`.
+  public var erases: Bool = false
 
   public init() {}
 
@@ -35,6 +37,7 @@ public struct VolumeDeletion: Record, Sendable {
     field("ClaimID", &claimID, .sparse)
     field("Force", &isForced, .sparse)
     field("Namespace", &namespace, .sparse)
+    field("NomaddErase", &erases, .omitEmpty)
     field("VolumeID", &volumeID, .sparse)
   }
 }

@@ -46,6 +46,7 @@ package enum VolumeRequestField: String, BodyField {
 
 /// A dynamic host volume, including its `capability` and `constraint` blocks.
 package enum VolumeField: String, BodyField {
+  case application = "Application"
   case id = "ID"
   case name = "Name"
   case namespace = "Namespace"

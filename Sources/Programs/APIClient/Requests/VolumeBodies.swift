@@ -11,6 +11,8 @@ package enum RepositoryField: String, BodyField {
 }
 
 package enum VolumeChangeField: String, BodyField {
+  case formerCopy = "FormerCopy"
+  case afterwards = "Afterwards"
   case action = "Action"
   case volumeID = "VolumeID"
   case nodeID = "NodeID"

@@ -21,8 +21,8 @@ extension Command {
       """, arguments: .anywhere, dashes: "--",
     options: [
       Option("password-file", .string, "<file>", "Read the repository's password from this file."),
-      Option("rehearse", help: "The real cluster still runs: order no certificates, and ask before any job starts."),
-      Option("yes", help: "With --rehearse: do not ask."),
+      Option("rehearse", help: "The real cluster still runs: let no job reach anything outside this host."),
+      Option("yes", help: "Has no effect, since a rehearsal asks nothing."),
       Option("skip", .strings, "<job>", "Leave this job stopped, as NAME or NAMESPACE/NAME. Repeatable."),
       Option("servers-only", help: "The clients have survived: restore only the state, and wait for them to join."),
       Option("snapshot", .string, "<id>", "The saved state to begin with. Default: the newest"),
@@ -44,6 +44,9 @@ struct RebuildCommand {
     "vault",
   ]
 
+  private static let backupsNote: String =
+    "Backups resume once the former cluster has missed three, or now with: \(RepositoryFindings.takeOverCommand)"
+
   init(_ flags: Flags) throws {
     guard flags.arguments.count == 1 else {
       throw FlagError.misuse("name the repository: nomadd rebuild --password-file FILE s3:HOST/BUCKET")
@@ -64,15 +67,16 @@ struct RebuildCommand {
     let path = try fetchState()
     let state = try BackupSeed(path).state()
     let isServerOnly = flags.bool("servers-only")
-    let given = try setUp(from: path, settings: placement(like: state), announces: isServerOnly)
+    let settings: [(String, String)] = try placement(like: state) + (isRehearsal ? [("rehearsal", "true")] : [])
+    let given = try setUp(from: path, settings: settings, announces: isServerOnly)
     if isServerOnly {
-      printNote("When they have joined, resume the backups: \(RepositoryFindings.takeOverCommand)")
+      printNote(Self.backupsNote)
       return 0
     }
     let cluster = try RebuiltCluster(given, token: directory.managementSecret ?? "")
     if !given.isClient { try cluster.purgeLostNodes() }
     try cluster.stop(jobsNamed: flags.strings("skip"))
-    if isRehearsal, !given.isClient { try Rehearsal(cluster: cluster).prepare(asks: !flags.bool("yes")) }
+    if isRehearsal, !given.isClient { try Rehearsal(cluster: cluster).prepare() }
     var losses = try source.restoreImages(
       of: state, usedBy: cluster.liveJobs(), into: ServiceUnit.dataDirectory + "/client")
     _ = try setUp(from: path, settings: [("client.enabled", "true")], announces: false)
@@ -134,7 +138,7 @@ struct RebuildCommand {
       lines.append("    This is a rehearsal. Wipe this host afterwards, because it has the real cluster's keys.")
     } else {
       lines += [
-        "    It takes no backups until you run: \(RepositoryFindings.takeOverCommand)",
+        "    " + Self.backupsNote,
         "    Point your DNS names to this host, and put back your own files in \(directory.path), as for alerts.",
         "    `nomadd join-token server` and `nomadd join-token client` add hosts.",
       ]

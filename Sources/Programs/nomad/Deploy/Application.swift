@@ -51,6 +51,8 @@ struct Application {
   private(set) var lostFiles: [DeployLoss] = []
   /// The mounts of a Compose file.
   private(set) var mounts: [ComposeMount] = []
+  /// See `ComposeConversion` for these two.
+  private(set) var sources: [String: String] = [:], sourceMounts: [String: [String]] = [:]
   /// The texts for `volume create`, each with a name for messages.
   var volumeFiles: [(name: String, bytes: [UInt8])] = []
   /// The volume files beside a Compose file, whose settings go into those of `volumeFiles`.
@@ -181,6 +183,7 @@ struct Application {
     volumeFiles = conversion.volumes.map { ($0.name, Array($0.specification.utf8)) }
     (inputs.hosts, origin.hosts, mounts) = (conversion.hosts, conversion.hosts, conversion.mounts)
     origin.mounts = Set(mounts)
+    (sources, sourceMounts) = (conversion.sources, conversion.sourceMounts)
   }
 
   /// Whether the job has the file that is spelled as this source.

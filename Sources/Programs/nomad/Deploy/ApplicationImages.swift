@@ -6,6 +6,8 @@ import Workload
 struct ApplicationImages {
   /// Those of the registries' images, by their names in the file.
   private(set) var digests: [String: String] = [:]
+  /// See `ApplicationRecord.Inputs.imageVolumes`.
+  private(set) var volumes: [String: [String]] = [:]
   /// The values for `ImageReference.metaKey`, by canonical name.
   private var builds: [String: String] = [:]
   /// The rows of the plan.
@@ -43,7 +45,17 @@ struct ApplicationImages {
       let remembered = application.inputs.digests[image].flatMap { $0.isEmpty || running.isEmpty ? $0 : nil }
       let former = pinned.map { String($0.dropFirst(image.count + 1)) } ?? remembered
       let wantsLatest = call.flags.bool(.pull) || task.config.flag("force_pull")
-      let digest = try (wantsLatest ? nil : former) ?? Self.resolve(image, of: task, client, call)
+      let kept: String? = wantsLatest ? nil : former
+      let known: [String]? = kept.flatMap { application.inputs.imageVolumes[image + "@" + $0] }
+      var found: (digest: String, volumes: [String]?) = (kept ?? "", known)
+      if kept == nil {
+        found = try Self.resolve(image, of: task, withVolumes: isCompose, client, call)
+      } else if known == nil, isCompose {
+        // The image runs already, so a registry that is away must not stop the deploy. Its tasks report the volumes.
+        found.volumes = (try? Self.resolve(pinned ?? image, of: task, withVolumes: true, client, call))?.volumes
+      }
+      let digest: String = found.digest
+      volumes[image + "@" + digest] = found.volumes
       if digest.isEmpty, former?.isEmpty == false {
         throw ClientError(text: "no host can tell what \(image) means now; see 'nomad status', and check the registry")
       }
@@ -54,6 +66,10 @@ struct ApplicationImages {
         digest.isEmpty
         ? "not pinned: no digest was found; -pull asks again" : "\(former == nil ? "pinned" : "upgraded") to \(short)"
       changes.append(.init("image", image, text))
+    }
+    for image in pushed
+    where image.isCurrent && tasks.contains(where: { $0.image.flatMap(ImageReference.canonical) == image.name }) {
+      volumes[image.name] = image.json["Volumes"]?.array?.compactMap(\.string)
     }
     for var build in application.builds {
       guard let name = ImageReference.canonical(build.image) else {
@@ -75,7 +91,8 @@ struct ApplicationImages {
     defer { for image in bases.sorted() { LocalEngine.installed(call).first?.remove(tag: image, mayBeMissing: true) } }
     for (position, (name, build)) in unbuilt.enumerated() {
       let isBase = unbuilt[(position + 1)...].contains { !$0.build.mayPull }
-      let (digest, saved) = try build.run(as: name, in: client.namespace, isBase: isBase, known: pushed, call)
+      let (digest, declared, saved) = try build.run(as: name, in: client.namespace, isBase: isBase, known: pushed, call)
+      volumes[name] = declared
       if isBase { bases.formUnion(build.names) }
       if let saved { unpushed.append(saved) }
       changes.removeAll { $0.kind == "image" && $0.name == name }
@@ -88,28 +105,36 @@ struct ApplicationImages {
     unbuilt = []
   }
 
+  /// The paths that a task's image declares as a `VOLUME`; nil if that is not known.
+  func declaredVolumes(of task: TaskView) -> [String]? {
+    guard let image: String = task.image else { return nil }
+    return digests[image].map { volumes[image + "@" + $0] } ?? ImageReference.canonical(image).flatMap { volumes[$0] }
+  }
+
   func push(_ call: Invocation) throws {
     for saved in unpushed { _ = try ImageCommands.send(saved, client, call) }
   }
 
-  /// Has a node ask the registry, since it has the logins, and this machine may have no engine. Empty if the image has
-  /// no digest, or the cluster cannot tell.
-  private static func resolve(_ image: String, of task: TaskView, _ client: APIClient, _ call: Invocation) throws
-    -> String
+  /// Has a node ask the registry, since it has the logins, and this machine may have no engine. The digest is empty if
+  /// the image has none, or the cluster cannot tell.
+  private static func resolve(
+    _ image: String, of task: TaskView, withVolumes: Bool, _ client: APIClient, _ call: Invocation
+  )
+    throws -> (digest: String, volumes: [String]?)
   {
     let login = task.config["auth"].map { $0.array?.first ?? $0 } ?? .null
     // Only the running task can fill in such a login.
-    guard !login.text().contains("${") else { return "" }
+    guard !login.text().contains("${") else { return ("", nil) }
     call.console.print("==> Looking up \(image)")
     let body: RequestBody<ImageLookupField> = [
       .image: .string(String(image.trimmingPrefix("docker://"))), .username: .string(login.text("username")),
-      .password: .string(login.text("password")),
+      .password: .string(login.text("password")), .volumes: .bool(withVolumes),
     ]
     var client = client
     client.timeouts.read = 300
     while true {
       let response = try client.sendUnchecked("PUT", "/v1/images/resolve", body: body.bytes)
-      if ImageCommands.isUnsupported(response) { return "" }
+      if ImageCommands.isUnsupported(response) { return ("", nil) }
       guard response.status == 200 else { throw ImageCommands.error(response) }
       let progress = try client.json(response).as(ImageProgressView.self)
       guard progress.failure.isEmpty else {
@@ -117,7 +142,7 @@ struct ApplicationImages {
           text: "nothing was released; check the name of \(image), and the login, or if you have built it, run "
             + "'nomad image push \(image)': \(progress.failure)")
       }
-      if !progress.isBusy { return progress.digest }
+      if !progress.isBusy { return (progress.digest, progress.json["Volumes"]?.array?.compactMap(\.string)) }
     }
   }
 

@@ -55,6 +55,8 @@ struct ApplicationRecord {
     var repository = ""
     /// By image.
     var digests: [String: String] = [:]
+    /// The paths that each image declares as a `VOLUME`, by its name.
+    var imageVolumes: [String: [String]] = [:]
     /// The hashes of the notes that were shown.
     var notes: [String] = []
   }
@@ -73,7 +75,7 @@ struct ApplicationRecord {
   var sources: [String: String] = [:]
   /// The last deploy's `ReleaseOrigin`, which outlasts the job. A deploy that leaves the job as it is makes no version,
   /// and so adds the job's index.
-  var amendment: (index: Int64, comment: String) = (0, "")
+  var amendment: (index: Int64, origin: String) = (0, "")
   private(set) var variable: GuardedVariable
   /// The items as they were read, unpacked.
   private let former: [String: String]
@@ -122,7 +124,8 @@ struct ApplicationRecord {
     latest.variables += lines(items["variables"])
     inputs = Inputs(
       paths: lines(items["paths"]), hosts: lines(items["hosts"]), uncommitted: latest,
-      repository: items["repository", default: ""], digests: map("image:"), notes: lines(items["notes"]))
+      repository: items["repository", default: ""], digests: map("image:"),
+      imageVolumes: map("declares:").mapValues(lines), notes: lines(items["notes"]))
     recentInputs = [latest] + map("inputs:").values.map(parsed).sorted { $0.number > $1.number }
     volumes = lines(items["volumes"])
     secretOrigins = map("secret:").mapValues { String($0.prefix(ApplicationSecrets.markLength)) }
@@ -137,6 +140,7 @@ struct ApplicationRecord {
     let maps = [
       "file:": [:], "image:": inputs.digests, "secret:": secretOrigins, "source:": sources,
       "owners:": secretOwners.mapValues { $0.sorted().joined(separator: "\n") }, "inputs:": [:],
+      "declares:": inputs.imageVolumes.mapValues { $0.joined(separator: "\n") },
     ]
     var items = former.filter { item in item.key != "variables" && !maps.keys.contains { item.key.hasPrefix($0) } }
     for (prefix, map) in maps {
@@ -144,7 +148,7 @@ struct ApplicationRecord {
     }
     let lists = [
       "paths": inputs.paths, "hosts": inputs.hosts, "notes": inputs.notes,
-      "volumes": volumes, "repository": [inputs.repository], "origin": [amendment.comment],
+      "volumes": volumes, "repository": [inputs.repository], "origin": [amendment.origin],
       "origin-index": ["\(amendment.index)"], "inputs": [latest.json.text()],
     ]
     items.merge(lists.mapValues { $0.joined(separator: "\n") }) { _, new in new }

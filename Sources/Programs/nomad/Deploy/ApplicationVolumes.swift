@@ -7,10 +7,12 @@ struct ApplicationVolumes {
   private let namespace: String
   /// The namespace's dynamic host volumes.
   private(set) var existing: [VolumeView]
+  /// The application's live instances.
+  private let instances: [AllocationView]
   private var specifications: [String: RequestBody<VolumeField>] = [:]
   private var missing: [String] = []
   /// The nodes that were chosen for missing volumes, by their names. The servers choose for the others.
-  private var homes: [String: NodeView] = [:]
+  private(set) var homes: [String: NodeView] = [:]
   /// The existing volumes that lack a capability, each with it added.
   private var widened: [RequestBody<VolumeField>] = []
   /// The rows of the plan.
@@ -20,7 +22,8 @@ struct ApplicationVolumes {
   init(for application: Application, _ running: RunningApplication, _ client: APIClient) throws {
     self.client = client
     namespace = running.namespace
-    existing = try VolumeKind.host.list(client)
+    existing = try running.volumes ?? VolumeKind.host.list(client)
+    instances = running.instances.filter(\.isLiveAllocation)
     for (name, bytes) in application.volumeFiles {
       if let volume = try Self.read(bytes, file: name) { specifications[volume.json.text("Name")] = volume }
     }
@@ -68,7 +71,7 @@ struct ApplicationVolumes {
       return
     }
     let wanted = missing.map { VolumeView(json: (specifications[$0] ?? Self.plainVolume($0, for: job)).json) }
-    let placement = VolumePlacement(job: job, missing: wanted, existing: existing, nodes: nodes)
+    let placement = VolumePlacement(job: job, missing: wanted, existing: existing, nodes: nodes, instances: instances)
     homes = try placement.choose { [client] rehearsal in
       let body: RequestBody<JobRequestField> = [.job: rehearsal]
       let answer = try client.json(client.put("/v1/job/\(job.id.percentEncoded())/plan", [], body))
@@ -154,7 +157,11 @@ struct ApplicationVolumes {
         let companions = Self.companions(of: name, in: job)
         body[.nodeID] = existing.first { companions.contains($0.name) }.map { .string($0.nodeID) }
       }
-      existing.append(try create(body, call))
+      body[.application] = .string(job.id)
+      let made: VolumeView = try create(body, call)
+      // The servers answer with the volume of this name that another deploy has just made.
+      if made.belongs(toOtherThan: job.id) { throw ClientError.overtaken }
+      existing.append(made)
     }
   }
 
@@ -205,4 +212,9 @@ extension TaskGroupView {
 
 extension JobView {
   var hostVolumes: [String] { Set(taskGroups.flatMap(\.hostVolumes)).sorted() }
+}
+
+extension VolumeView {
+  /// Whether `nomad deploy` has made it for another application.
+  func belongs(toOtherThan job: String) -> Bool { !["", job].contains(json.text("Application")) }
 }

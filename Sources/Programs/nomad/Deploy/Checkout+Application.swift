@@ -5,7 +5,13 @@ import Workload
 
 /// Finds the files that make the application, and reads them and the cluster. That changes nothing.
 extension Checkout {
-  typealias Reading = (application: Application, running: RunningApplication, client: APIClient)
+  struct Reading {
+    let application: Application
+    let running: RunningApplication
+    let client: APIClient
+    /// Converts a Compose file again, with these `ComposeHost.keptFolders`.
+    var reread: (([String: [String]]) throws -> Application)?
+  }
 
   /// Nil after printing what is wrong with a job file.
   func read(_ client: APIClient) throws -> Reading? {
@@ -24,9 +30,8 @@ extension Checkout {
       if paths.isEmpty, let usual, !jobFiles.isEmpty, !running.record.variable.exists {
         paths = [usual] + jobFiles
       } else if paths.allSatisfy(\.isYAML) {
-        var application = try readCompose(paths, running, client)
-        application.hasGivenName = call.flags.isGiven(.name)
-        return (application, running, client)
+        let read: ([String: [String]]) throws -> Application = try composeReader(paths, running, client)
+        return Reading(application: try read([:]), running: running, client: client, reread: read)
       }
     }
     guard paths.count == 1 else {
@@ -39,7 +44,7 @@ extension Checkout {
     let running = try RunningApplication.read(submitted.id, withSecrets: false, own)
     var application = Application(jobFile: submitted, path: paths[0], identity: identity, running)
     try readNeighbors(of: &application)
-    return (application, running, own)
+    return Reading(application: application, running: running, client: own)
   }
 
   /// The files of the last release, for a command that names none. Others can write the record, so it may only choose
@@ -72,7 +77,8 @@ extension Checkout {
     application.builds = [ImageBuild(image: image, arguments: ["build", "-t", image, "."])]
   }
 
-  private func readCompose(_ paths: [String], _ running: RunningApplication, _ client: APIClient) throws -> Application
+  private func composeReader(_ paths: [String], _ running: RunningApplication, _ client: APIClient) throws
+    -> ([String: [String]]) throws -> Application
   {
     let call = invocation
     if let flag = [FlagName.var, .varFile].first(where: call.flags.isGiven) {
@@ -87,8 +93,13 @@ extension Checkout {
     workplace.isPipeline = identity.place.isEmpty || !["", "false", "0"].contains(call.environment("CI") ?? "")
     workplace.tracked = tracked
     let hosts = call.flags.isGiven(.host) ? call.flags.strings(.host).filter { !$0.isEmpty } : nil
-    var application = try Application(compose: paths, hosts: hosts, at: workplace, running)
-    application.volumeAmendments = try volumeFiles()
-    return application
+    return { [workplace] keptFolders in
+      var workplace: Workplace = workplace
+      workplace.host.keptFolders = keptFolders
+      var application = try Application(compose: paths, hosts: hosts, at: workplace, running)
+      application.volumeAmendments = try volumeFiles()
+      application.hasGivenName = call.flags.isGiven(.name)
+      return application
+    }
   }
 }

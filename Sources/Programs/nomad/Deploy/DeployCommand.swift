@@ -61,25 +61,41 @@ struct DeployCommand {
     let checkout = try Checkout(call)
     defer { checkout.close() }
     try ChildProgram.requireNoInterruption()
-    guard let (read, running, client) = try checkout.read(given) else { return nil }
-    var application = read
-    printNotes(of: &application, call)
-    if application.isCompose { try requireOwnHostNames(application.job, running, client) }
-    let volumes = try ApplicationVolumes(for: application, running, client)
+    guard let reading: Checkout.Reading = try checkout.read(given) else { return nil }
+    var (application, running, client) = (reading.application, reading.running, reading.client)
+    if application.isCompose {
+      try requireOwnHostNames(application.job, running, client)
+      running.written = try WrittenPaths.read(for: application, running, client)
+    }
     var images = try ApplicationImages(for: application, replacing: running.current, client, checkout.invocation)
-    application.inputs.digests = images.digests
+    var keptFolders: [String: [String]] = [:]
+    var shownNotes: [String] = call.flags.bool(.verbose) ? [] : application.inputs.notes
+    printRememberedFiles(of: application, call)
+
+    /// Gives the application the volumes that its images ask for. Returns false if it had them.
+    func keepFolders() throws -> Bool {
+      let wanted = WrittenPaths.keptFolders(of: application, running, declared: images.declaredVolumes)
+      let former = exchange(&keptFolders, with: wanted)
+      if wanted != former, let reread = reading.reread { application = try reread(wanted) }
+      (application.inputs.digests, application.inputs.imageVolumes) = (images.digests, images.volumes)
+      printNotes(of: &application, except: &shownNotes, call)
+      return wanted != former && reading.reread != nil
+    }
+    _ = try keepFolders()
+    var volumes = try ApplicationVolumes(for: application, running, client)
 
     func decide(_ compare: (JobView) throws -> DiffView) rethrows -> DeployPlan {
       var pinned = application
       pinned.submitted.job = images.pinned(application.job)
       return DeployPlan(
         pinned, running, diff: try compare(pinned.job), found: images.changes + volumes.changes,
-        unbuilt: images.unbuilt.map(\.name), commit: checkout.commit)
+        homes: volumes.homes.mapValues(\.id), unbuilt: images.unbuilt.map(\.name), commit: checkout.commit)
     }
-    var plan = try decide { job in
-      let body: RequestBody<JobRequestField> = [.job: job.json, .diff: true]
+    func compare(_ job: JSONValue) throws -> DiffView {
+      let body: RequestBody<JobRequestField> = [.job: job, .diff: true]
       return try client.json(client.put(running.path + "/plan", [], body)).as(PlanView.self).diff
     }
+    var plan = try decide { try compare($0.json) }
     try plan.requireRoomInRecord()
     // A script gets the plan that knows its builds, or else the last one before the command has stopped.
     let builds = plan.unbuilt
@@ -95,9 +111,16 @@ struct DeployCommand {
     if !call.flags.bool(.dryRun) {
       guard try consents(to: plan.losses, running.name, call) else { return nil }
       if !images.unbuilt.isEmpty {
-        let earlier = plan
+        let (earlier, unbuilt) = (plan, images)
         try images.build(versions: running.versions, checkout.invocation)
-        plan = decide(earlier.diff(withBuildsOf:))
+        var base: DeployPlan = earlier
+        if try keepFolders() {
+          volumes = try ApplicationVolumes(for: application, running, client)
+          var former: Application = application
+          former.submitted.job = unbuilt.pinned(application.job)
+          base = DeployPlan(former, running, diff: try compare(former.job.json))
+        }
+        plan = decide(base.diff(withBuildsOf:))
         print(plan, after: earlier, call)
         guard try consents(to: plan.losses.filter { !earlier.losses.contains($0) }, running.name, call) else {
           return nil
@@ -107,17 +130,20 @@ struct DeployCommand {
     return DeployCommand(plan: plan, images: images, volumes: volumes, client: client, call: call)
   }
 
-  private static func printNotes(of application: inout Application, _ call: Invocation) {
+  private static func printRememberedFiles(of application: Application, _ call: Invocation) {
     for file in application.rememberedFiles {
       call.console.print("==> \(file.withoutControls()) is not here, so that of the last release is used")
     }
-    // A note comes once, so that a new one is seen. Its line may move.
+  }
+
+  /// A note comes once, so that a new one is seen. `shown` has the hashes of the others, since a line may move.
+  private static func printNotes(of application: inout Application, except shown: inout [String], _ call: Invocation) {
     let hashes = application.notes.map { ApplicationSecrets.hash(String($0.drop { $0 != " " }.drop { !$0.isLetter })) }
       .map { String($0.prefix(8)) }
-    for (note, hash) in zip(application.notes, hashes)
-    where call.flags.bool(.verbose) || !application.inputs.notes.contains(hash) {
+    for (note, hash) in zip(application.notes, hashes) where !shown.contains(hash) {
       call.console.print("Note: " + note.withoutControls())
     }
+    shown += hashes
     application.inputs.notes = hashes
   }
 
@@ -194,7 +220,7 @@ struct DeployCommand {
       case .record(let items): isWritten = try record.write(items, client)
       case .secrets(let items): isWritten = try variable.write(items, client)
       case .volumes: try volumes.provide(for: job, call)
-      case .register(let variables): reply = try register(variables: variables)
+      case .register(let job): reply = try register(job)
       }
       guard !isWritten else { continue }
       if reply != nil { warnOfOtherDeploy() }
@@ -221,13 +247,12 @@ struct DeployCommand {
         + "('nomad logs -f \(busy.id.prefix(8))'), or queue this one behind it with -force")
   }
 
-  private func register(variables: String) throws -> WriteReplyView {
+  private func register(_ job: JobView) throws -> WriteReplyView {
     var submission = RequestBody<SubmissionField>(editing: application.submitted.submission)
     if application.isCompose {
       // The converted text reads files of the checkout, so the web UI could not run it.
       submission = [.source: .string(JSONValue.object(["Job": job.json]).text(pretty: true)), .format: "json"]
     }
-    if !variables.isEmpty { submission[.variables] = .string(variables) }
     let body: RequestBody<JobRequestField> = [
       .job: job.json, .submission: submission.json, .enforceIndex: true,
       .jobModifyIndex: .integer(running.current?.jobModifyIndex ?? 0),

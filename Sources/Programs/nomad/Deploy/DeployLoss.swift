@@ -13,10 +13,13 @@ struct DeployLoss: Equatable {
   /// What the servers say of a task whose allocations a change replaces.
   static let replacement = "forces create/destroy update"
 
-  static func all(of application: Application, _ running: RunningApplication, diff: DiffView) -> [DeployLoss] {
+  /// `homes` has the IDs of the nodes that get new volumes, by their names.
+  static func all(of application: Application, _ running: RunningApplication, diff: DiffView, homes: [String: String])
+    -> [DeployLoss]
+  {
     let comparison = Comparison(application, running)
     var losses = comparison.otherApplication + comparison.names + comparison.volumes + comparison.hiddenFolders
-    losses += comparison.files + comparison.imageVolumes(diff)
+    losses += comparison.files + comparison.keptPaths + comparison.editedFiles + comparison.unkept(diff, homes: homes)
     losses += application.blankedSecrets.map {
       .init(name: $0, text: "the secret \($0), which is empty here, would go")
     }
@@ -158,16 +161,60 @@ private struct Comparison {
     }.map { .init(name: "\($0.service):\($0.target)", text: "\($0.service) would lose its file \($0.target)") }
   }
 
-  /// Such a folder lasts only as long as its allocation.
-  func imageVolumes(_ diff: DiffView) -> [DeployLoss] {
+  /// The kept paths that a service would no longer have. Files that it has only read cost nothing.
+  var keptPaths: [DeployLoss] {
+    oldGroups.flatMap { old in
+      let now = newGroups.filter { heirs(of: old.name).contains($0.name) }.flatMap(\.keptPaths)
+      return old.keptPaths.filter { kept in
+        !now.contains { $0.volume == kept.volume && ($0.path == kept.path || $0.isSent) }
+          && running.written[old.name]?[kept.path]?.isEmpty != true
+      }.map {
+        let text: String = "what \(old.name) has written to \($0.path) would be left behind in \($0.volume)"
+        return DeployLoss(name: "\(old.name):\($0.path)", text: text)
+      }
+    }
+  }
+
+  /// The sent files that both the checkout and the service have changed.
+  var editedFiles: [DeployLoss] {
+    oldGroups.flatMap { old -> [DeployLoss] in
+      let before: [ComposeMount] = old.mounts(ofJob: running.name, secrets: [:])
+      return old.keptPaths.filter(\.isSent).flatMap { kept -> [DeployLoss] in
+        func text(of path: String, in all: [ComposeMount]) -> String? {
+          all.first { $0.service == old.name && $0.target == kept.path }?.files.first { kept.path + $0.suffix == path }?
+            .text
+        }
+        return (running.written[old.name]?[kept.path] ?? []).map(\.path)
+          .filter { text(of: $0, in: before) != text(of: $0, in: mounts) }.map {
+            let text: String = "\(old.name) has changed \($0), which this checkout's file would replace"
+            return DeployLoss(name: "\(old.name):\($0)", text: text)
+          }
+      }
+    }
+  }
+
+  /// What the instances that are replaced have in no volume, unless a volume on their host takes it over.
+  func unkept(_ diff: DiffView, homes: [String: String]) -> [DeployLoss] {
     diff.taskGroups.filter { group in
       group.type == "Deleted" || group.tasks.contains { $0.annotations.contains(DeployLoss.replacement) }
         || group.updates.contains { $0.count > 0 && ($0.name.contains("destroy") || $0.name == "canary") }
-    }.flatMap { group in
-      (running.imageVolumes[group.name] ?? []).sorted().map {
-        let text = "\(group.name) would lose any files in \($0), which is a VOLUME of its image with no volume mounted"
-        return DeployLoss(name: "\(group.name):\($0)", text: text)
+    }.map(\.name).flatMap { name -> [DeployLoss] in
+      let kept = newGroups.first { $0.name == name }?.keptPaths ?? []
+      let folders: [String] = running.imageVolumes(of: name).filter { path, node in
+        !kept.contains { $0.path == path && homes[$0.volume, default: node] == node }
+      }.map(\.path)
+      let files: [String] = (application.sourceMounts[name] ?? []).flatMap { running.written[name]?[$0] ?? [] }.map(
+        \.path
+      )
+      .filter { path in !kept.contains { (path + "/").hasPrefix($0.path + "/") } }
+      return folders.sorted().map {
+        let text = "\(name) would lose any files in \($0), which is a VOLUME of its image with no volume mounted"
+        return DeployLoss(name: "\(name):\($0)", text: text)
       }
+        + files.map {
+          let text: String = "\(name) would lose the file \($0); to keep it, add that path to its volumes"
+          return DeployLoss(name: "\(name):\($0)", text: text)
+        }
     }
   }
 }

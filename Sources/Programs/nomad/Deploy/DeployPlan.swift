@@ -23,8 +23,8 @@ struct DeployPlan {
     case secrets([String: String])
     /// Makes the volumes that the job mounts and the cluster lacks.
     case volumes
-    /// Registers `job`, with this text as the variables of its submission.
-    case register(variables: String)
+    /// Registers this job, which is `job` with the source of its `Release`.
+    case register(JobView)
   }
 
   let application: Application
@@ -40,14 +40,14 @@ struct DeployPlan {
   var job: JobView { application.job }
   var isChanged: Bool { diff.type != "None" }
 
-  /// `found` has the rows for the images and volumes, which had to be looked up.
+  /// `found` has the rows for the images and volumes, which had to be looked up, and `homes` the nodes of new volumes.
   init(
     _ application: Application, _ running: RunningApplication, diff: DiffView, found: [Change] = [],
-    unbuilt: [String] = [], commit: String = ""
+    homes: [String: String] = [:], unbuilt: [String] = [], commit: String = ""
   ) {
     (self.application, self.running, self.diff) = (application, running, diff)
     (self.unbuilt, self.commit) = (unbuilt, commit)
-    losses = DeployLoss.all(of: application, running, diff: diff)
+    losses = DeployLoss.all(of: application, running, diff: diff, homes: homes)
     let dropped = application.secrets.dropped.map {
       Change("secret", $0, "no longer used: it is empty or gone in the files")
     }
@@ -56,6 +56,11 @@ struct DeployPlan {
     let (old, new) = (Set(running.current?.routes.map(\.rule) ?? []), Set(job.routes.map(\.rule)))
     changes += old.symmetricDifference(new).sorted().map { Change("route", $0, old.contains($0) ? "removed" : "new") }
     changes += portChanges
+    for group in job.taskGroups {
+      let former: [String] = running.current?.taskGroups.first { $0.name == group.name }?.keptPaths.map(\.path) ?? []
+      changes += group.keptPaths.filter { !former.contains($0.path) }
+        .map { Change("data", "\(group.name):\($0.path)", "is kept in \($0.volume)") }
+    }
     guard isChanged else { return }
     changes += diff.taskGroups.map { Change(application.isCompose ? "service" : "group", $0.name, summary(of: $0)) }
   }
@@ -105,10 +110,11 @@ struct DeployPlan {
     // A checkout without `.env` must not get the values of a release that was never registered.
     if running.hasRun { record.inputs = running.record.inputs }
     record.amendment = running.record.amendment
-    var variables = commit.isEmpty ? "" : TimelineEntry.commitPrefix + commit + "\n"
-    if application.isCompose || !commit.isEmpty { variables += application.origin.comment }
-    variables += SubmissionView(json: application.submitted.submission).variables
-    let register: [Step] = [.volumes, .register(variables: variables)]
+    var released: JSONObject = application.submitted.job
+    released["Release"] = [
+      "Compose": .bool(application.isCompose), "Commit": .string(commit), "Inputs": .string(application.origin.text),
+    ]
+    let register: [Step] = [.volumes, .register(JobView(json: .object(released)))]
     guard application.isCompose else { return [.record(record.items)] + register + [.record(self.record(nil).items)] }
     var pruned = application.secrets
     pruned.prune(keeping: Set(running.versions.flatMap(SecretReferences.items)))
@@ -130,13 +136,11 @@ struct DeployPlan {
     record.inputs = application.inputs
     record.recentInputs.insert(contentsOf: [application.inputs.uncommitted, running.privateInputs], at: 0)
     record.volumes = Set(record.volumes + job.hostVolumes).sorted()
-    for mount in application.mounts {
-      if let label = mount.label { record.sources[label] = mount.source }
-    }
+    record.sources.merge(application.sources) { _, new in new }
     if let secrets, application.isCompose {
       (record.secretOrigins, record.secretOwners) = (secrets.origins, secrets.owners)
     }
-    record.amendment = (isChanged ? 0 : running.current?.jobModifyIndex ?? 0, application.origin.comment)
+    record.amendment = (isChanged ? 0 : running.current?.jobModifyIndex ?? 0, application.origin.text)
     return record
   }
 

@@ -68,7 +68,7 @@ struct ImageBuild {
   /// Builds the image. Returns its digest, and what is to be pushed unless the cluster has that build. This machine may
   /// be a node, so the image gets its `names` only if it `isBase` for later builds.
   func run(as name: String, in namespace: String, isBase: Bool, known: [ImageView], _ call: Invocation) throws
-    -> (digest: String, saved: SavedImage?)
+    -> (digest: String, volumes: [String], saved: SavedImage?)
   {
     guard let engine = LocalEngine.installed(call).first else {
       throw ClientError(
@@ -97,9 +97,10 @@ struct ImageBuild {
     }
     let latest = known.first { $0.name == name && $0.isCurrent && $0.copies != 0 }?.blobs.first?.digest
     // Where the ID is the digest, as in Docker's classic store, an unchanged image need not be saved.
-    if let latest, try engine.id(of: tag) == latest { return (latest, nil) }
+    let volumes: [JSONValue]? = known.first { $0.name == name && $0.isCurrent }?.json["Volumes"]?.array
+    if let latest, let volumes, try engine.id(of: tag) == latest { return (latest, volumes.compactMap(\.string), nil) }
     let saved = try SavedImage(engine.save(tag), name: name, known: known)
     let digest = saved.image.reference.digest
-    return (digest, digest == latest ? nil : saved)
+    return (digest, saved.image.volumes ?? [], digest == latest && volumes != nil ? nil : saved)
   }
 }

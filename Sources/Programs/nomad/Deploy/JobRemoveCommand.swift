@@ -10,8 +10,12 @@ enum JobRemoveCommand {
     Subcommand(
       words: ["job", "remove"], synopsis: "Remove an application, and ask about its data", usage: "[options] <job>",
       help: "Stops and purges a job. Its volumes and secrets are deleted only if you answer the question "
-        + "with the job's name. Volumes of other jobs stay. Not in HashiCorp's Nomad CLI.",
-      options: [Option(.yes, help: "Do not ask, and delete the volumes and secrets too.")]
+        + "with the job's name. For a week, 'nomad volume restore' brings the volumes back. Volumes of other jobs stay. "
+        + "Not in HashiCorp's Nomad CLI.",
+      options: [
+        Option(.yes, help: "Do not ask, and delete the volumes and secrets too."),
+        Option(.erase, help: "Erase the volumes and their former copies at once."),
+      ]
     ) { call in
       guard call.arguments.count == 1, let name = call.arguments.first, !name.isEmpty else {
         return call.failWithUsage("This command takes one argument: <job>")
@@ -33,12 +37,13 @@ enum JobRemoveCommand {
     let shared: Set<String> = try ApplicationRecord.volumes(ofOthersThan: name, client)
       .union(client.jobs(otherThan: name).flatMap(\.hostVolumes))
     let volumes = try VolumeKind.host.list(client).filter {
-      record.volumes.contains($0.name) && !shared.contains($0.name)
+      record.volumes.contains($0.name) && !shared.contains($0.name) && !$0.belongs(toOtherThan: name)
     }
     let own = "nomad/jobs/" + name
     let variables = try client.list("/v1/vars", [("prefix", own)], of: VariableView.self).map(\.path)
       .filter { $0 == own || $0.hasPrefix(own + "/") }
-    let data = volumes.map { "the volume \($0.name)" }.sorted() + variables.map { "the secrets in \($0)" }
+    let copies: [String] = try HeldCopy.phrases(ofVolumes: volumes.map(\.id), client)
+    let data = volumes.map { "the volume \($0.name)" }.sorted() + copies + variables.map { "the secrets in \($0)" }
     if data.isEmpty, !call.confirm("Remove \(name)?") { return 1 }
     let deletesData = try data.isEmpty || ask(about: data, of: name, call)
 
@@ -54,7 +59,7 @@ enum JobRemoveCommand {
     }
     for volume in volumes {
       try awaitRelease(of: volume, client, call)
-      try client.delete(VolumeKind.host.path(volume.id), [])
+      try delete(volume, client, call)
       call.console.print("Deleted the volume \(volume.name).")
     }
     // A database is of no use without its password, so the secrets outlast the volumes.
@@ -63,7 +68,31 @@ enum JobRemoveCommand {
       guard (200..<300).contains(response.status) else { throw ClientError(response) }
     }
     if !variables.isEmpty { call.console.print("Deleted its secrets.") }
+    if !call.flags.bool(.erase) { VolumeChanges(client: client, call: call).offerUndo(ofDeleting: volumes.map(\.id)) }
     return 0
+  }
+
+  /// Waits for a backup or a move of the volume, during which the servers refuse.
+  private static func delete(_ volume: VolumeView, _ client: APIClient, _ call: Invocation) throws {
+    var hasSaid: Bool = false
+    var wasIdle: Bool = false
+    while true {
+      do throws(ClientError) {
+        try client.delete(VolumeKind.host.path(volume.id), call.flags.bool(.erase) ? [("erase", "true")] : [])
+        return
+      } catch {
+        let activities: [VolumeActivityView] = (try? VolumeChanges(client: client, call: call).list().activities) ?? []
+        let own: [VolumeActivityView] = activities.filter {
+          ([$0.json.text("VolumeID")] + $0.json.texts("Companions")).contains(volume.id)
+        }
+        // The work may have ended since the refusal, so only a second one without any counts.
+        let isIdle: Bool = own.allSatisfy(\.hasEnded)
+        if own.isEmpty || (isIdle && wasIdle) { throw error }
+        wasIdle = isIdle
+        if !exchange(&hasSaid, with: true) { call.console.print("==> Waiting for other work on \(volume.name)") }
+        call.system.pause(500)
+      }
+    }
   }
 
   private static func ask(about data: [String], of name: String, _ call: Invocation) throws -> Bool {

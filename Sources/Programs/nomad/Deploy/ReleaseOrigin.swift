@@ -1,12 +1,11 @@
 import Base
 import Compose
 import HTTP
-import History
 
 /// What a version of a job was made from, as far as the job itself does not say it.
 ///
-/// It is a comment among the version's variables. There it changes no task, as a key of `meta` would, and the servers
-/// copy it in a revert, a scaling and a restart.
+/// It is the `Inputs` of the version's `Release`. There it changes no task, as a key of `meta` would, and the servers copy
+/// it in a revert, a scaling and a restart.
 struct ReleaseOrigin: Equatable {
   /// The values of `-host`.
   var hosts: [String] = []
@@ -16,14 +15,16 @@ struct ReleaseOrigin: Equatable {
   /// See `PrivateInputs.number`.
   var inputsNumber: Int64?
 
+  /// 0.2.0 has stored the text after this, in the deploy's record and as a line of a version's variables.
   private static let prefix = "# nomad deploy: "
 
   init() {}
 
-  /// Nil if the text has no such comment.
-  init?(variables: String) {
-    guard let line = variables.split(separator: "\n").first(where: { $0.hasPrefix(Self.prefix) }),
-      let json = try? JSONValue(parsing: Array(line.utf8.dropFirst(Self.prefix.utf8.count)))
+  /// Nil if nothing is stored.
+  init?(stored: String) {
+    let line: Substring? = stored.split(separator: "\n").first { $0.hasPrefix(Self.prefix) }
+    guard let json = try? JSONValue(parsing: Array((line?.trimmingPrefix(Self.prefix) ?? stored[...]).utf8)),
+      json["Hosts"] != nil
     else { return nil }
     hosts = json.texts("Hosts")
     identity = CheckoutIdentity(
@@ -36,8 +37,8 @@ struct ReleaseOrigin: Equatable {
     }
   }
 
-  /// One line.
-  var comment: String {
+  /// As it is stored.
+  var text: String {
     let rows = mounts.sorted { ($0.service, $0.target) < ($1.service, $1.target) }.map { mount -> JSONValue in
       [
         "Service": .string(mount.service), "Target": .string(mount.target), "Source": .string(mount.source),
@@ -49,7 +50,7 @@ struct ReleaseOrigin: Equatable {
       "FirstCommit": .string(identity.firstCommit), "Place": .string(identity.place), "Mounts": .array(rows),
       "Inputs": inputsNumber.map(JSONValue.integer) ?? .null,
     ]
-    return Self.prefix + json.text() + "\n"
+    return json.text()
   }
 }
 
@@ -67,14 +68,6 @@ struct CheckoutIdentity: Equatable {
     if !repository.isEmpty, !other.repository.isEmpty { return repository == other.repository }
     if !place.isEmpty, place == other.place { return true }
     return firstCommit.isEmpty || other.firstCommit.isEmpty ? nil : firstCommit == other.firstCommit
-  }
-}
-
-extension SubmissionView {
-  /// The commit is a comment among a version's variables too, and the first.
-  var commit: String? {
-    guard variables.hasPrefix(TimelineEntry.commitPrefix) else { return nil }
-    return String(variables.trimmingPrefix(TimelineEntry.commitPrefix).prefix { $0 != "\n" })
   }
 }
 

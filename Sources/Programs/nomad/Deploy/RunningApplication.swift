@@ -3,6 +3,7 @@ import Compose
 import HTTP
 import History
 import IngressRecords
+import Workload
 
 /// What the cluster has of an application. Reading it changes nothing.
 struct RunningApplication {
@@ -22,10 +23,10 @@ struct RunningApplication {
   private(set) var origin = ReleaseOrigin()
   /// The current version's mounts, with their sources where those are known.
   private(set) var mounts: [ComposeMount] = []
-  /// By group, the folders that a running container's image declares as a `VOLUME`, and where it mounts nothing.
-  var imageVolumes: [String: Set<String>] = [:]
   /// Those that should run, or have ended by themselves.
   var instances: [AllocationView] = []
+  /// By service, and by the target of a mount, what its running containers have written there; see `WrittenPaths`.
+  var written: [String: [String: [WrittenPaths.Entry]]] = [:]
   var plantedBug: PlantedBug?
 
   var current: JobView? { versions.first }
@@ -39,6 +40,8 @@ struct RunningApplication {
     return own ?? record.inputs.uncommitted
   }
 
+  /// The namespace's dynamic host volumes; nil if they have not been read.
+  private(set) var volumes: [VolumeView]?
   /// The volumes of other applications whose names this one's could get.
   private var foreignVolumes: Set<String> = []
 
@@ -53,8 +56,10 @@ struct RunningApplication {
       name, namespace, versions, record, variable
     )
     let isAmended = current.map { $0.jobModifyIndex == record.amendment.index } ?? true
-    let amendment = isAmended ? record.amendment.comment : ""
-    origin = ReleaseOrigin(variables: amendment) ?? ReleaseOrigin(variables: variables) ?? inferredOrigin
+    let texts: [String] = [
+      isAmended ? record.amendment.origin : "", current?.definition.releaseBlock?.inputs ?? "", variables,
+    ]
+    origin = texts.lazy.compactMap(ReleaseOrigin.init(stored:)).first ?? inferredOrigin
     mounts = (current?.taskGroups ?? []).flatMap(mounts(of:))
   }
 
@@ -69,7 +74,8 @@ struct RunningApplication {
     let reader = withSecrets ? client.expecting(reads + lists) : client
     let versions = try reader.getIfPresent(path + "/versions", as: JobVersionsView.self)?.versions ?? []
     let submission = try versions.first.flatMap {
-      try client.getIfPresent(path + "/submission", [("version", "\($0.version)")], as: SubmissionView.self)
+      $0.definition.releaseBlock != nil
+        ? nil : try client.getIfPresent(path + "/submission", [("version", "\($0.version)")], as: SubmissionView.self)
     }
     var running = Self(
       name: name, namespace: client.namespace.isEmpty ? "default" : client.namespace, versions: versions,
@@ -81,28 +87,27 @@ struct RunningApplication {
       running.foreignVolumes = try ApplicationRecord.volumes(ofOthersThan: name, client) {
         $0.hasPrefix(own + "-") || own.hasPrefix($0 + "-")
       }
+      running.volumes = try VolumeKind.host.list(client)
+      running.foreignVolumes.formUnion(running.volumes?.filter { $0.belongs(toOtherThan: name) }.map(\.name) ?? [])
     }
-    guard let order = versions.first?.order else { return running }
+    guard !versions.isEmpty else { return running }
     running.instances = try client.list(path + "/allocations", of: AllocationView.self).newestFirst.filter {
       $0.desiredStatus == "run" && $0.nextAllocation.isEmpty
-    }
-    for stub in running.instances where stub.clientStatus == "running" && !order.isStep(stub.taskGroup) {
-      let events = stub.taskStates.filter { $0.value.state == "running" }.flatMap(\.value.events)
-      running.imageVolumes[stub.taskGroup, default: []].formUnion(events.flatMap(imageVolumes(in:)))
     }
     return running
   }
 
-  /// Only the node has the image, and it reports them at each start.
-  private static func imageVolumes(in event: TaskEventView) -> [String] {
-    let (text, start) = (event.displayMessage, "The image's VOLUME ")
-    guard text.hasPrefix(start), let end = text.firstRange(of: " is not persistent") else { return [] }
-    return text[..<end.lowerBound].dropFirst(start.count).split(separator: ", ").map(String.init)
+  /// The folders that the images of a group's live instances declare as a `VOLUME`, and that are in no host volume.
+  func imageVolumes(of group: String) -> [(path: String, node: String)] {
+    guard current?.order.isStep(group) == false else { return [] }
+    return instances.filter { $0.taskGroup == group && $0.isLiveAllocation }.flatMap { instance in
+      instance.taskStates.flatMap { $0.value.json.texts("ImageVolumes") }.map { ($0, instance.nodeID) }
+    }
   }
 
-  /// For a version that 0.2.0 has released, or somebody has edited.
+  /// For a version that somebody has edited, or whose servers have not kept its `Release`.
   private var inferredOrigin: ReleaseOrigin {
-    var origin = ReleaseOrigin()
+    var origin: ReleaseOrigin = ReleaseOrigin(stored: record.amendment.origin) ?? ReleaseOrigin()
     origin.hosts = record.inputs.hosts
     origin.identity.repository = record.inputs.repository
     guard let routes = current?.backends else { return origin }
@@ -146,6 +151,16 @@ struct RunningApplication {
 extension TaskGroupView {
   /// The task that has the group's name, as the container of a Compose service has.
   var service: TaskView? { tasks.first { $0.name == name } }
+
+  /// The `KeptPath`s of `service`, each with the name of its host volume, and whether it holds sent files.
+  var keptPaths: [(path: String, volume: String, isSent: Bool)] {
+    let bound: [String] = (service?.config.texts("volumes") ?? []).flatMap {
+      $0.split(separator: ":").dropFirst().prefix(1)
+    }.map(String.init)
+    return KeptPath.all(in: service?.json["Meta"]?[KeptPath.metaKey]?.string).map {
+      ($0.path, volumes[$0.volume]?.source ?? "", bound.contains($0.path))
+    }
+  }
 
   /// The volumes of all tasks but one that fills them, and the files of `service`. `secrets` is the job's variable.
   func mounts(ofJob job: String, secrets: [String: String]) -> [ComposeMount] {

@@ -11,6 +11,8 @@ struct VolumePlacement {
   /// The namespace's volumes.
   let existing: [VolumeView]
   let nodes: [NodeView]
+  /// The application's live instances.
+  var instances: [AllocationView] = []
 
   /// Each try costs a round trip.
   private static let triesMax = 8
@@ -24,8 +26,8 @@ struct VolumePlacement {
       homes[volume.name] = nodes.first { !volume.nodeID.isEmpty && [$0.id, $0.name].contains(volume.nodeID) }
     }
     let open = missing.filter(\.nodeID.isEmpty)
-    func place(_ volumes: [VolumeView]) throws -> Bool {
-      let choices = candidates(for: volumes, homes)
+    func place(_ volumes: [VolumeView], on node: String? = nil) throws -> Bool {
+      let choices = candidates(for: volumes, homes).filter { $0.id == node ?? $0.id }
       for node in choices.prefix(Self.triesMax) {
         let tried = homes.merging(volumes.map { ($0.name, node) }) { $1 }
         let users = job.taskGroups.filter { $0.hostVolumes.contains { tried[$0] != nil } }.map(\.name)
@@ -35,14 +37,22 @@ struct VolumePlacement {
       }
       return false
     }
-    if open.isEmpty { return homes }
-    if try place(open) { return homes }
-    var rest = open
+    // A volume can take over the files of an instance only on its host.
+    for group in job.taskGroups {
+      guard let node: String = instances.first(where: { $0.taskGroup == group.name })?.nodeID else { continue }
+      let heirs: [VolumeView] = open.filter { volume in
+        homes[volume.name] == nil && group.keptPaths.contains { $0.volume == volume.name }
+      }
+      if !heirs.isEmpty { _ = try place(heirs, on: node) }
+    }
+    var rest = open.filter { homes[$0.name] == nil }
+    if try rest.isEmpty || place(rest) { return homes }
+    let count: Int = rest.count
     while let first = rest.first {
       let companions = ApplicationVolumes.companions(of: first.name, in: job)
       let set = rest.filter { companions.contains($0.name) }
       rest.removeAll { companions.contains($0.name) }
-      if set.count < open.count { _ = try place(set) }
+      if set.count < count { _ = try place(set) }
     }
     return homes
   }

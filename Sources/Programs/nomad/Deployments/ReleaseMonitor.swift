@@ -155,10 +155,10 @@ struct ReleaseMonitor {
       } else if all.isEmpty, counts.healthyAllocs == 0 {
         let awaited = counts.awaited
         text = state.placementFailure(of: group.name) ?? (awaited.isEmpty ? "waiting" : "waiting for " + awaited)
-        if deployment.statusDescription == Deployment.preparingDescription {
-          text = "checking images, secrets and volumes"
-        } else if deployment.statusDescription.hasPrefix(Deployment.waitingDescription) {
-          text = "waiting for " + deployment.statusDescription.dropFirst(Deployment.waitingDescription.count)
+        switch DeploymentPhase(description: deployment.statusDescription) {
+        case .preparing: text = "checking images, secrets and volumes"
+        case .awaitingTurn(let work): text = "waiting for " + work
+        case nil: break
         }
       } else if all.allSatisfy({ $0.createIndex < job.jobModifyIndex }) {
         text = "keeps running"

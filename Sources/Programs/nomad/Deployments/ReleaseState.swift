@@ -85,7 +85,7 @@ struct ReleaseState {
   }
 
   func cause(of failed: DeploymentView) -> String {
-    guard !failed.statusDescription.hasPrefix(Deployment.FailureCode.preparation.rawValue) else {
+    guard Deployment.FailureCode(description: failed.statusDescription) != .preparation else {
       return failed.statusDescription
     }
     return cause(in: failed.taskGroups.map { $0.name }, version: failed.jobVersion) ?? failed.statusDescription
@@ -118,11 +118,7 @@ extension JobView {
 extension DeploymentView {
   var hasEnded: Bool { ["successful", "failed", "cancelled"].contains(status) }
   /// What a failure has left on its new image, as a sentence without a full stop.
-  var keptImages: String? {
-    statusDescription.split(separator: " - ").first { $0.hasSuffix(Deployment.keptImageText) }.map {
-      String($0.trimmingPrefix("not rolling back as "))
-    }
-  }
+  var keptImages: String? { Deployment.keptImages(in: statusDescription) }
   /// Whether it has failed, and the servers go back to a stable version if there is one.
   var reverts: Bool { status == "failed" && taskGroups.contains { $0.value.autoRevert } }
 }

@@ -1,5 +1,6 @@
 /// The flags of all commands. Declaring and reading a flag both use these cases, so a misspelt flag does not compile.
 enum FlagName: String, CustomStringConvertible {
+  case erase
   case acmeCA = "acme-ca"
   case acmeServer = "acme-server"
   case additionalDnsname = "additional-dnsname"

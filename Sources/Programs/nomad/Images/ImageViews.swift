@@ -34,6 +34,7 @@ enum ImageLookupField: String, BodyField {
   case image = "Image"
   case username = "Username"
   case password = "Password"
+  case volumes = "Volumes"
 }
 
 /// The fields of `PUT /v1/images`, and of its blobs.

@@ -38,6 +38,7 @@ struct SavedImage {
     for (layer, path) in zip(layers, manifest.texts("Layers")) { contents[layer] = files[path] ?? contents[layer] }
     image.name = name
     image.architecture = architecture
+    image.volumes = try JSONValue(parsing: configuration)["config"]?["Volumes"]?.object?.members.map(\.name) ?? []
     for digest in [digest] + layers {
       var blob = ImageBlob()
       blob.digest = digest

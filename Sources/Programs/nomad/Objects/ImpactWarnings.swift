@@ -229,12 +229,14 @@ struct ImpactWarnings {
     let filter =
       "ParentID == \"\" and (any TaskGroups as g { any g.Volumes as _, v { v.Source == \(source.filterLiteral) } })"
     let jobs = try client.list("/v1/jobs", [("filter", filter)], of: JobView.self).map { $0.id }
+    let isSetAside: Bool = volume.pluginID == "mkdir" && !call.flags.bool(.erase)
+    let fate: String = isSetAside ? "deleted in a week" : "deleted"
     // A volume without a plugin is a registered directory, whose data is not deleted.
     guard !jobs.isEmpty else {
-      return volume.pluginID.isEmpty ? [] : ["The data of \(name) is deleted on \(nodeName(of: volume))."]
+      return volume.pluginID.isEmpty ? [] : ["The data of \(name) is \(fate) on \(nodeName(of: volume))."]
     }
     let sameNamed = try VolumeKind.host.list(client, [Identifier(name).nameFilter]).filter { $0.id != id }
-    let data = volume.pluginID.isEmpty ? "Its directory stays" : "Its data is deleted"
+    let data = volume.pluginID.isEmpty ? "Its directory stays" : "Its data is \(fate)"
     let next =
       sameNamed.isEmpty
       ? "What needs it cannot start until there is a volume of that name again."

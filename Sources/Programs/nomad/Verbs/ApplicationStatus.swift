@@ -59,5 +59,5 @@ struct ApplicationStatus {
 
 extension JobView {
   /// Whether the job has the key in its `meta` that every Compose file gets, and that Nomad does not know.
-  var isApplication: Bool { json["Meta"]?[JobAccess.metaKey] != nil }
+  var isApplication: Bool { definition.isCompose }
 }

@@ -68,13 +68,21 @@ struct VolumeChanges {
     func show(_ text: String) { call.console.print("==> \(history?.label ?? "Volume"): \(text)".withoutControls()) }
     while true {
       call.system.pause(Self.pollMilliseconds)
-      let activities: [VolumeActivityView]
-      do throws(ClientError) { activities = try list(in: namespace).activities } catch {
+      let current: VolumeBackupsView
+      do throws(ClientError) { current = try list(in: namespace) } catch {
         failures += 1
         if failures < Self.failuresMax { continue }
         throw ClientError(text: "its outcome is unknown (\(error.text)); repeat the command")
       }
-      guard let activity = activities.first(where: { $0.id == id }) else {
+      guard let activity = current.activities.first(where: { $0.id == id }) else {
+        // A new leader finishes a restore, if its predecessor has recorded it.
+        let own: VolumeHistoryView? = current.volumes.first { $0.volume.id == history?.volume.id }
+        if own?.json["UnfinishedRestore"]?.text("ID") == id { continue }
+        let modified = { (one: VolumeHistoryView?) in one?.volume.json.integer("ModifyTime") }
+        if change[.action] == "restore", history?.kind == "dynamic", modified(own) != modified(history) {
+          show("Done.")
+          return []
+        }
         throw ClientError(
           text: "the leader has changed meanwhile, so it may have taken effect or not; repeat the command")
       }
@@ -93,6 +101,27 @@ struct VolumeChanges {
       }
       (shown, last) = (activity.text, (activity.sentBytes, call.system.now()))
       show(shown + (amounts.isEmpty ? "" : " (\(amounts.joined(separator: ", ")))"))
+    }
+  }
+
+  /// Says how to bring back those of the deleted volumes that their hosts have set aside.
+  func offerUndo(ofDeleting ids: [String]) {
+    // Nomad's servers have no such list, and its clients set nothing aside.
+    let kept: [VolumeHistoryView] = ((try? list().volumes) ?? []).filter {
+      ids.contains($0.volume.id) && !$0.json.text("DeletedCopy").isEmpty
+    }
+    guard let namespace: String = kept.first?.volume.namespace else { return }
+    let words: [String] = (namespace == "default" ? [] : ["-namespace", namespace]) + kept.map(\.volume.name)
+    let command: String = "nomad volume restore " + words.map(\.shellQuoted).joined(separator: " ")
+    call.console.print("For a week, '\(command)' brings the data back.".withoutControls())
+  }
+
+  /// Returns when the servers have done what was to follow the volume's restore.
+  func awaitSequel(of history: VolumeHistoryView) throws(ClientError) {
+    while try list(in: history.volume.namespace).volumes.contains(where: {
+      $0.volume.id == history.volume.id && $0.json["UnfinishedRestore"]?.object != nil
+    }) {
+      call.system.pause(Self.pollMilliseconds)
     }
   }
 

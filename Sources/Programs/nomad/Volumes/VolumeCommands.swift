@@ -26,13 +26,14 @@ enum VolumeCommands {
         help: "Registers the volume described in a file. Use - to read from standard input.", options: shared
       ) { submit(isNew: false, $0) },
       Subcommand(
-        words: ["volume", "delete"], synopsis: "Destroy a volume and its data", usage: "[options] <vol id>",
-        help: "Deletes a volume, its data and its former copies, unless an allocation uses it.\n"
-          + "A registered directory stays.",
+        words: ["volume", "delete"], synopsis: "Delete a volume", usage: "[options] <vol id>",
+        help: "Deletes a volume, unless an allocation uses it. A registered directory stays.\n"
+          + "The data of a host volume is set aside for a week, in which 'nomad volume restore' brings it back.",
         options: [
           Option(.type, .choice(["host", "csi"]), "<type>", default: "csi", "The type of the volume."),
           Option(.secret, .strings, "<key=value>", "A further secret for the CSI plugin."),
           Option(.force, help: "Forget a host volume even if its node is gone or cannot be reached."), yes,
+          Option(.erase, help: "Erase the data of a host volume and its former copies at once."),
         ], run: delete),
       Subcommand(
         words: ["volume", "init"], synopsis: "Write a volume file to start from", usage: "[options] [<file>]",
@@ -133,7 +134,8 @@ enum VolumeCommands {
       guard
         kind == .csi
           || ImpactWarnings(client, call).confirmUnlessScripted({ check throws(ClientError) in
-            try check.warningsForDeleting(volume: id)
+            let copies: [String] = try HeldCopy.phrases(ofVolumes: [id], client)
+            return try check.warningsForDeleting(volume: id) + copies.map { "It takes \($0) along." }
           })
       else { return 1 }
       failure = "Error deleting volume"
@@ -144,9 +146,13 @@ enum VolumeCommands {
           "DELETE", kind.path(id) + "/delete", headers: secrets.value.isEmpty ? [] : [secrets])
         guard response.status == 200 else { throw ClientError(response) }
       } else {
-        try client.delete(kind.path(id), call.flags.bool(.force) ? [("force", "true")] : [])
+        try client.delete(
+          kind.path(id), [FlagName.force, .erase].filter(call.flags.bool).map { ($0.rawValue, "true") })
       }
       call.console.print("Successfully deleted volume \(id.goQuoted)!")
+      if kind == .host, !call.flags.bool(.erase) {
+        VolumeChanges(client: client, call: call).offerUndo(ofDeleting: [id])
+      }
       return 0
     } catch {
       return call.fail("\(failure): \(error.text)" + (mayBeHost ? "\nFor a host volume, add -type host." : ""))

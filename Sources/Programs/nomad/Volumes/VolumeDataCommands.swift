@@ -16,9 +16,11 @@ enum VolumeDataCommands {
         options: [only, Option(.force, help: "Do not wait for a release. Use a copy that the host has already.")],
         run: move),
       command(
-        "restore", "Restore a volume from a backup", "<volume>...", 1...Int.max, "Error restoring volume",
+        "restore", "Restore a volume from a backup or a former copy", "<volume or copy>...", 1...Int.max,
+        "Error restoring volume",
         help: "Fetches a snapshot, stops the volume's tasks, and starts them on the restored data.\n"
           + "The volumes that were saved with it go back to the same instant. The former copies are kept.\n"
+          + "A volume that was deleted within a week comes back as it was, and needs no backup.\n"
           + "Switch a lost host off first. Ends with 2 if a migration has yet to run again.",
         options: [
           Option(.snapshot, .string, "<id>", "The snapshot to restore. Default: the newest"),
@@ -48,8 +50,8 @@ enum VolumeDataCommands {
       command(
         "backup take-over", "Make this cluster the one that writes backups", "", 0...0, "Error taking over",
         help:
-          "A rebuilt or recovered cluster only reads its repository. After this command it saves and prunes there,\n"
-          + "and the former cluster only reads. Do not run it in a rehearsal.",
+          "A rebuilt or recovered cluster only reads its repository, until the former one has missed three backups.\n"
+          + "After this command it saves there at once, and the former one only reads. Do not run it in a rehearsal.",
         options: [Option(.yes, help: "Do not ask for confirmation.")], run: takeOver),
       command(
         "backup now", "Back up volumes now", "[<volume>...]", 0...Int.max, "Error backing up",

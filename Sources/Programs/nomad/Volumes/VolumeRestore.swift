@@ -16,10 +16,10 @@ struct VolumeRestore {
     if call.flags.bool(.steps), call.flags.bool(.rollback) { return call.failWithUsage("Give -steps or -rollback") }
     // After a recovery, the snapshots are known only once the leader has read the repository.
     _ = try changes.surveyedList()
+    let revivals: [VolumeRevival] = try call.arguments.compactMap { try VolumeRevival($0, changes) }
+    if revivals.count == call.arguments.count { return try revivals.map { try $0.run() }.max() ?? 0 }
     let named = try call.arguments.map(changes.find)
-    let disclosures = named.filter(\.isOrphaned).map {
-      "\($0.label) is from a deleted namespace. Whoever has access to \($0.volume.namespace) now will get its data."
-    }
+    let disclosures: [String] = named.flatMap(\.disclosures)
     guard ImpactWarnings(changes.client, call).confirm({ _ in disclosures }) else { return 1 }
     guard let node = NodeLookup.fullID(call.flags.string(.node), changes.client, call) else { return 1 }
     var change: RequestBody<VolumeChangeField> = [
@@ -35,6 +35,7 @@ struct VolumeRestore {
     let plan = try RestorePlan(
       named, snapshot: call.flags.string(.snapshot), takesCompanions: !call.flags.bool(.only),
       changes.list(in: namespace), at: call.system.now())
+    change[.afterwards] = call.flags.bool(.steps) ? "steps" : call.flags.bool(.rollback) ? "rollback" : nil
     // The schedule may add a newer snapshot while the question is open.
     change[.snapshot] = .string(plan.snapshot.id)
     change[.companions] = .array(plan.volumes.dropFirst().map { .string($0.volume.id) })
@@ -53,22 +54,23 @@ struct VolumeRestore {
       guard ImpactWarnings(client, call).confirm({ _ in warnings }) else { return 1 }
     }
     var users = try changes.users(of: plan.volumes)
-    if call.flags.bool(.steps) || call.flags.bool(.rollback) {
-      call.console.print("==> If you interrupt this, only the data is restored, and 'nomad status' says what is left.")
-    }
+    let before: [JobView] = plan.jobs.compactMap { try? versions(of: $0).first }
     try changes.perform(change, on: first)
-    if isSilent, let host {
-      call.console.print("==> Leave \(host.name) off until its link to the servers works.".withoutControls())
-    }
+    if change[.afterwards] != nil { try changes.awaitSequel(of: first) }
 
     var code: Int32 = 0
     for id in plan.jobs {
       guard let versions = try? versions(of: id), let job = versions.first, !job.stop else { continue }
       let key = JobKey(namespace: first.volume.namespace, id: id)
       let steps = try undoneSteps(of: job)
-      if !steps.isEmpty {
+      let hasCaughtUp: Bool = change[.afterwards] != nil && before.contains { $0.id == id && $0.version < job.version }
+      if !steps.isEmpty || hasCaughtUp {
         users.running.remove(key)
         users.passing.remove(key)
+      }
+      if hasCaughtUp {
+        code = max(code, ReleaseMonitor.followToIngress(job: id, evaluation: "", client, call))
+      } else if !steps.isEmpty {
         code = max(code, try catchUp(job, steps: steps, release: plan.release(among: versions)))
       } else if job.type == "service",
         case let groups = job.taskGroups.filter({ usesVolumes($0) && !job.order.ends($0.name) }), !groups.isEmpty

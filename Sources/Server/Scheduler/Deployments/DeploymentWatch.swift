@@ -18,7 +18,8 @@ public struct DeploymentWatch: Sendable {
     public func revertedJob(after deployment: Deployment, among versions: [Job]) -> Job? {
       guard case .fail(_, let number, let names) = self else { return nil }
       let kept = versions.first { $0.version == deployment.jobVersion }?.groups.filter { names.contains($0.name) }
-      return versions.first { $0.version == number }?.automaticallyReverted(keeping: kept ?? [])
+      let failed: Job? = versions.first { $0.version == deployment.jobVersion }
+      return versions.first { $0.version == number }?.automaticallyReverted(from: failed, keeping: kept ?? [])
     }
   }
 
@@ -105,11 +106,11 @@ public struct DeploymentWatch: Sendable {
       deployment.groups[$0.name]?.hasTakenOver == true
     }
     let names = ahead.map { $0.name }
-    let reason = names.joined(separator: " and ") + " " + Deployment.keptImageText
     guard ahead.isEmpty || stable.mayKeep(ahead, of: current) else {
-      return .fail(description: description + " - not rolling back as " + reason, revertTo: nil)
+      return .fail(description: description + Deployment.remark(keptImagesOf: names, reverts: false), revertTo: nil)
     }
-    let text = (ahead.isEmpty ? "" : " - " + reason) + " - rolling back to job version \(stable.version)"
+    let remark: String = ahead.isEmpty ? "" : Deployment.remark(keptImagesOf: names, reverts: true)
+    let text = remark + " - rolling back to job version \(stable.version)"
     return .fail(description: description + text, revertTo: stable.version, keeping: names)
   }
 }
@@ -119,7 +120,7 @@ extension Job {
   /// A group that has another name here would get its former image.
   fileprivate func mayKeep(_ groups: [JobGroup], of failed: Job) -> Bool {
     groups.allSatisfy { specification.group($0.name) != nil }
-      && !automaticallyReverted(keeping: groups).specification.isSame(as: failed.specification)
+      && !automaticallyReverted(from: failed, keeping: groups).specification.isSame(as: failed.specification)
   }
 }
 

@@ -10,6 +10,8 @@ public protocol ReleaseNeeds {
   func earlierWork(than job: Job) -> String?
   /// Why a task of the group would not get its variables; nil if nothing is known to be missing.
   func missingSecret(of group: JobGroup, in job: Job) -> String?
+  /// The nodes that keep all images of the group; see `KeptImage`.
+  func keepers(of group: JobGroup, in job: Job) -> [RecordID<NodeProfile>]
   /// The images of the group's tasks, apart from those that are known only when a task starts.
   func images(of group: JobGroup, in job: Job, on node: RecordID<NodeProfile>) -> [TaskImage]
 }
@@ -77,8 +79,7 @@ public struct ReleasePreparation: Hashable, Sendable {
       }
     }
     // A preparation that has begun is also ended by the leader, who then corrects the description.
-    let hasBegun = deployment?.statusDescription == Deployment.preparingDescription || deployment?.awaitsTurn == true
-    guard obstacle != nil || !images.isEmpty || hasBegun else { return nil }
+    guard obstacle != nil || !images.isEmpty || deployment?.phase != nil else { return nil }
   }
 
   /// The groups that get new allocations for their old ones, and those that only get more.
@@ -171,6 +172,15 @@ extension PlanDraft {
     draft.plan.evaluation.status = .pending
     draft.finish([:], [:], groups: groups)
     return draft
+  }
+
+  /// For the first instances of a version that has run before, the nodes that still have its images. The registry may
+  /// no longer give them.
+  func slotsWithImages(_ request: PlacementRequest, _ group: JobGroup) -> [Int] {
+    guard let kind: Release.Kind = Release(recordedIn: request.job.specification.definition)?.kind,
+      [.rollback, .start, .restart].contains(kind), request.previous?.job?.version != request.job.version
+    else { return [] }
+    return (snapshot.releaseNeeds?.keepers(of: group, in: request.job) ?? []).compactMap(fleet.fleet.slot(of:))
   }
 
   /// The node that has fetched the images for a request, unless that follows a failure.

@@ -283,7 +283,12 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     if let slot = request.slot { return search.scoreSingleNode(slot, in: fleet) }
     if let sticky = search.scoreSingleNode(stickySlot(request, group), in: fleet) { return sticky }
     let hasRunnersUp = plan.placed.count < Self.fullMetricsMax
-    let best = search.best(avoiding: failedSlots(request), withRunnersUp: hasRunnersUp, in: fleet)
+    let keepers: [PlacementSearch.Choice] = slotsWithImages(request, group).compactMap {
+      search.scoreSingleNode($0, in: fleet)
+    }
+    let best =
+      keepers.max { $0.score < $1.score }
+      ?? search.best(avoiding: failedSlots(request), withRunnersUp: hasRunnersUp, in: fleet)
     guard let prepared = preparedSlot(request), prepared != best?.slot else { return best }
     return search.scoreSingleNode(prepared, in: fleet) ?? best
   }

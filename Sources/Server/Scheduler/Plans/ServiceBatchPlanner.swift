@@ -79,9 +79,9 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     draft.plan.deployment = deployments.created
     if draft.deploymentID != nil { draft.plan.preparation = preparation }
     if let awaited = preparation?.awaited {
-      draft.plan.deployment?.statusDescription = Deployment.waitingDescription + awaited
+      draft.plan.deployment?.statusDescription = DeploymentPhase.awaitingTurn(work: awaited).description
     } else if preparation?.images.isEmpty == false {
-      draft.plan.deployment?.statusDescription = Deployment.preparingDescription
+      draft.plan.deployment?.statusDescription = DeploymentPhase.preparing.description
     }
     draft.plan.deploymentUpdates = deployments.updates
     draft.finish(updates, queued, groups: groups)

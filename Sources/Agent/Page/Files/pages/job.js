@@ -26,8 +26,7 @@ import {anchor, button, code, command, download, empty, facts, filterChoice, gua
 const read = (job, rest, parameters, stamp = jobStamp(job)) =>
   load(within(job, path`job/${job.ID}` + rest, parameters), stamp);
 const isParent = job => Boolean(job.Periodic || job.ParameterizedJob) && !job.Dispatched;
-/** `nomad deploy` gives this key to each group that it makes of a service of a Compose file. */
-const isCompose = job => Boolean(job.TaskGroups?.some(group => group.Meta?.nomadd_ready));
+const isCompose = job => Boolean(jobRow(job)?.IsCompose);
 const isRestart = job => [job, ...job.TaskGroups ?? []].some(each => each.Meta?.nomadd_restart === String(job.Version));
 const runsOf = job => (jobRow(job)?.Runs ?? []).map(run => ({...run, ID: run.JobID, Namespace: job.Namespace}));
 
@@ -178,44 +177,21 @@ function past(job) {
 const author = version => version.SubmittedBy === 'Bootstrap Token' ? 'Management token'
   : version.SubmittedBy || (version.NomadTokenID ? `token ${short(version.NomadTokenID)}` : '');
 
-/** The commit that `nomad deploy` has recorded as a comment among a version's variables. */
-function commit(job, {Version}) {
-  const key = within(job, path`job/${job.ID}/submission`, {version: Version});
-  return load(key, '', () => actions.submission(job, Version)).data?.Variables?.match(/^# commit (.+)/)?.[1];
-}
-
-/** The fields to ignore when checking whether a version is a revert to an earlier one. */
-const BOOKKEEPING = [
-  'Version', 'Stable', 'Status', 'StatusDescription', 'SubmitTime', 'SubmittedBy', 'NomadTokenID', 'VersionTag',
-  'Origin',
-  'CreateIndex', 'ModifyIndex', 'JobModifyIndex',
-];
-const contents = new WeakMap();
-
-function content(version) {
-  if (!contents.has(version)) {
-    contents.set(version, JSON.stringify(Object.entries(version).filter(([name]) => !BOOKKEEPING.includes(name))));
-  }
-  return contents.get(version);
-}
-
 const OUTCOMES = {successful: 'Deployed', cancelled: 'Superseded', running: 'Deploying'};
 /** Whether a deployment's status description says more than the status itself. */
 const isTelling = text => !/^Deployment (is (running|paused)|completed successfully)$|^Cancelled /.test(text);
 
-/** A job version with its deployment's outcome. `earlier` are the versions before it, the newest first. */
-function release(job, version, deployment, earlier, diff) {
+/** A job version with its deployment's outcome. Nomad's servers do not say which release it is. */
+function release(job, version, deployment, {Kind = '', Number: first = 0, Commit: source = ''} = {}, diff) {
   const {Version, Stop, Stable, VersionTag} = version;
-  const source = commit(job, version);
   const images = new Set(version.TaskGroups.flatMap(group => group.Tasks.map(task => task.Config?.image)));
-  // Stopping and starting a job also repeats an earlier version, but is not a revert.
-  const same = !Stop && !earlier[0]?.Stop && earlier.find(each => content(each) === content(version));
+  const isReturn = ['deploy', 'rollback'].includes(Kind) && first < Version - 1;
   return h('article.card.version', {key: Version, class: parameter('version') === String(Version) && 'chosen'},
     h('header', h('h2', `v${Version}`), Version === job.Version && tag('current', 'busy'),
       deployment ? status(STATUS_TONES[deployment.Status] ?? 'idle',
         OUTCOMES[deployment.Status] ?? capital(deployment.Status)) : Stable && tag('stable', 'good'),
-      isRestart(version) && tag('restart'),
-      Stop && tag('stopped'), same && tag(`back to v${same.Version}`), VersionTag && tag(VersionTag.Name),
+      Kind === 'restart' && tag('restart'),
+      Stop && tag('stopped'), isReturn && tag(`back to v${first}`), VersionTag && tag(VersionTag.Name),
       quiet(when(version.SubmitTime)), author(version) !== '' && quiet(`by ${author(version)}`),
       source && quiet('commit ', h('code', {title: source}, shortCommit(source))),
       h('.actions', Version !== job.Version && actionButton(actions.revertJob(job, Version)))),
@@ -242,12 +218,13 @@ function releases(job, part) {
     if (Kind !== 'outcome' || !Severity) continue;
     deployments.push({JobVersion: Version, Status: 'failed', StatusDescription: Detail, At});
   }
+  const history = !isDiary && read(job, '/versions', {diffs: true, releases: true});
   return [
-    isDiary ? evaluations(job) : loaded(read(job, '/versions', {diffs: true}), ({Versions, Diffs}) =>
+    isDiary ? evaluations(job) : loaded(history, ({Versions, Diffs, Releases}) =>
       Versions.map((version, index) => release(job, version,
         // A job that was purged and run again repeats its version numbers.
         deployments.find(each => each.JobVersion === version.Version && !(each.At < instant(version.SubmitTime))),
-        Versions.slice(index + 1), Diffs?.[index]))),
+        Releases?.[index], Diffs?.[index]))),
     h('p', h('a.more', {href: jobLink(job, isDiary ? 'versions' : 'evaluations')},
       isDiary ? 'Back to the releases' : 'The scheduler’s evaluations')),
     command(actions.nomad(job, ...isDiary ? ['job status', '-evals'] : ['job history', '-p'], actions.operand(job.ID))),

@@ -261,7 +261,7 @@ async function stored(named) {
   for (let version = job.Version; version >= Math.max(0, job.Version - 5); version--) {
     const source = await submission(job, version);
     if (!source?.Source) continue;
-    const isCompose = source.Format === 'json' && source.Variables?.includes('# nomad deploy: ');
+    const isCompose = source.Format === 'json' && jobRow(job)?.IsCompose;
     const remark = isCompose ? FROM_COMPOSE : version < job.Version &&
       `This is the file of v${version}. The job has changed since; the plan shows what would be undone.`;
     return blank({...common, text: source.Source, variables: variablesOf(source), remark});

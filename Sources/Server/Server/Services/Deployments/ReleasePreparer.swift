@@ -79,10 +79,10 @@ struct ReleasePreparer {
       var change = DeploymentChange(id)
       change.update = DeploymentUpdate(id, deployment.status, deployment.statusDescription)
       if release.preparation.awaited != nil {
-        let awaited = Turns(core).awaited(byReleaseOf: job).map { Deployment.waitingDescription + $0 }
-        if awaited != nil, awaited == deployment.statusDescription || deployment.status != .running { continue }
+        let awaited = Turns(core).awaited(byReleaseOf: job).map(DeploymentPhase.awaitingTurn)
+        if awaited != nil, awaited == deployment.phase || deployment.status != .running { continue }
         if deployment.status == .running {
-          change.update = DeploymentUpdate(id, .running, awaited ?? Deployment.preparingDescription)
+          change.update = DeploymentUpdate(id, .running, (awaited ?? .preparing).description)
         }
       } else if let reason = release.preparation.obstacle ?? release.failure {
         Self.fail(deployment, because: reason, in: &change, state)

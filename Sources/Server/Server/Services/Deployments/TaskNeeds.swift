@@ -26,6 +26,20 @@ struct StoredReleaseNeeds: ReleaseNeeds, Sendable {
     return nil
   }
 
+  func keepers(of group: JobGroup, in job: Job) -> [RecordID<NodeProfile>] {
+    // Every node can get a pushed image from the cluster.
+    let pulled: [JobTask] = group.tasks.filter { ImageReference(of: $0, in: job.key.namespace) == nil }
+    let marks: [String] = pulled.compactMap { $0.config["image"]?.string }.map { KeptImage.mark(of: $0, in: job.key) }
+    var found: [RecordID<NodeProfile>] = []
+    guard !marks.isEmpty else { return [] }
+    state.forEachNode { node in
+      if let kept: String = node.attribute(KeptImage.attribute), marks.allSatisfy({ kept.contains($0) }) {
+        found.append(node.id.record)
+      }
+    }
+    return found
+  }
+
   func images(of group: JobGroup, in job: Job, on node: RecordID<NodeProfile>) -> [TaskImage] {
     let node = state.node(NodeID(node))
     return group.tasks.compactMap {

@@ -18,6 +18,7 @@ enum ImageResolution {
     }
     var image = TaskImage()
     (image.image, image.username, image.password) = (asked.image, asked.username, asked.password)
+    image.wantsVolumes = asked.wantsVolumes
     var fetch = ImageFetch()
     fetch.job.namespace = query.namespace
     fetch.images = [image]

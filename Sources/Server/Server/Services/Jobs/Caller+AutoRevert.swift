@@ -24,7 +24,8 @@ extension Caller {
     }
   }
 
-  private func requireRestoring(_ job: Job, in state: StateStore, remedy: String) throws {
+  /// Refuses a caller who could not submit this version.
+  func requireRestoring(_ job: Job, in state: StateStore, remedy: String) throws {
     // The version that runs may come back, since it was never given up.
     if rights.isTenant, state.job(job.key)?.version != job.version,
       let finding = JobSeparation.unallowed(in: job, state.separation).first

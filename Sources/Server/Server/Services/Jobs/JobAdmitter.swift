@@ -43,6 +43,10 @@ struct JobAdmitter: Sendable {
   private var hasServerWithoutOrder = false
   /// Whether all servers of the region trim a job's history by `JobOrigin`.
   private var marksScalings = true
+  /// Whether they also trim it by `Release`.
+  private var recordsReleases: Bool = true
+  /// A planted bug.
+  private var restartsSteps: Bool = false
   private let now: WallTime
   private var random: RandomSource
 
@@ -50,6 +54,9 @@ struct JobAdmitter: Sendable {
     self.init(core.replica.state, core.configuration, at: core.now.wall, seed: effects.random.next())
     hasServerWithoutOrder = !core.region.directory.allSupport(.orderedGroups)
     marksScalings = core.region.directory.allSupport(.scalingHistory)
+    recordsReleases = core.region.directory.allSupport(.releaseRecords)
+    if core.hasPlantedBug(.pausesCountAsReleases) { recordsReleases = false }
+    restartsSteps = core.hasPlantedBug(.restartRepeatsSteps)
   }
 
   init(_ state: StateStore, _ configuration: ServerConfiguration, at now: WallTime, seed: UInt64) {
@@ -141,6 +148,7 @@ struct JobAdmitter: Sendable {
     var reverted = try job.reverted(to: number, version, enforcing: request.body.priorVersion)
     // The new version gets the job file of the version that is restored.
     reverted.version = number
+    if let current: Job = state.job(request.key) { reverted.inheritKeptPaths(from: current.definition) }
     // Validate again: the job's namespace or pool may be gone, or a limit lowered. A dispatched job could never be
     // submitted as it is, so only the restrictions of its namespace apply to it.
     let (_, errors, warnings) = try canonicalizeAndValidate(reverted, isMerged: true)
@@ -183,7 +191,8 @@ struct JobAdmitter: Sendable {
       throw JobRejection(
         "The job runs no group \(unknown.quoted). One that is scaled to 0 cannot restart.", status: 400)
     }
-    restarted.markRestart(of: Set(request.body.groups), as: job.version &+ 1)
+    restarted.markRestart(
+      of: Set(restartsSteps ? job.groups.map { $0.name } : request.body.groups), as: job.version &+ 1)
     if request.body.groups.contains(where: job.specification.order.isStep) { try repeatUndoneSteps(of: &restarted) }
     return .draft(try draft(restarted, isCopy: true))
   }
@@ -224,6 +233,11 @@ struct JobAdmitter: Sendable {
     var definition = definition
     definition.origin = origin
     let stored = state.job(definition.key)
+    if !recordsReleases {
+      definition.tree["Release"] = nil
+    } else if definition.releaseBlock != nil || stored?.specification.definition.releaseBlock != nil {
+      definition.recordRelease(after: state.versions(of: definition.key).map(\.definition))
+    }
     if let submitter { definition.author = submitter.author }
     if !definition.scalingPolicies.isEmpty {
       ScalingPolicies.identify(in: &definition, like: stored?.definition, using: &random)

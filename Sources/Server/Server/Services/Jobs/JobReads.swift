@@ -50,6 +50,9 @@ enum JobReads {
     return PreparedRead(.job(key), index: max(1, query.state.index(ofJob: key)), isLong: isLong) {
       var reply = EncodedFields(reply: .versions, versions, .neverNil)
       reply.append("Diffs", try JobService.differences(query))
+      guard try query.decoded(as: JobVersionsRequest.self).wantsReleases else { return reply }
+      let releases: [Release] = query.state.releases(of: key)
+      reply.append("Releases", releases)
       return reply
     }
   }
@@ -60,6 +63,18 @@ enum JobReads {
     let summary = query.state.summary(of: key)
     return PreparedRead(.job(key), index: max(1, summary?.modifyIndex ?? query.state.jobsIndex)) {
       EncodedFields(reply: .jobSummary, summary)
+    }
+  }
+}
+
+extension StateStore {
+  /// One for each of the job's versions, the newest first.
+  func releases(of key: JobKey) -> [Release] {
+    ReleaseHistory(versions(of: key).map(\.definition)).entries.map { entry in
+      var release: Release = entry.release
+      let variables: String = submission(of: key, version: release.version)?.source.variables ?? ""
+      release.commit = Release.commit(inVariables: variables) ?? release.commit
+      return release
     }
   }
 }

@@ -42,8 +42,19 @@ struct JobRemoval: Sendable {
     message.skipsShutdownDelay = request.skipsShutdownDelay
     message.submitTime = core.now.wall
     message.author = author
+    if message.purges, job.definition.isCompose { releaseImages(&core, &effects) }
     let data = core.workEntry(.jobDeregister, message)
     core.propose(data, isLastEntry ? .reply(JobDeregistrationReply(evaluation?.id)) : next, caller, &effects)
+  }
+
+  /// Tells the nodes that the application needs no image any more. One that misses this keeps them until its disk runs
+  /// short.
+  private func releaseImages(_ core: inout ServerCore, _ effects: inout Effects) {
+    var keepers: [NodeID] = []
+    core.replica.state.forEachNode { if $0.attribute(KeptImage.attribute) != nil { keepers.append($0.id) } }
+    var fetch: ImageFetch = ImageFetch()
+    fetch.job = key
+    for node in keepers { NodeCall.fetchImages.send(fetch, to: node, &core, &effects) { _, _, _ in } }
   }
 
   /// Marks the allocations in batches to skip their shutdown delay. The entry that stops the job would otherwise update

@@ -55,6 +55,11 @@ struct JobRequest<Body: JobOperation>: Sendable {
   let key: JobKey
   let body: Body
 
+  init(_ key: JobKey, _ body: Body) {
+    self.key = key
+    self.body = body
+  }
+
   init(_ bytes: RawSpan) throws {
     var body = try Body(decoding: bytes)
     let namespace = try body.checkJob()?.namespace ?? WriteRequest(decoding: bytes).namespace

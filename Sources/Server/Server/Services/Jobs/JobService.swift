@@ -94,6 +94,11 @@ struct JobService {
     if let parent = child.job.parentKey { core.recordChange(to: [.job(parent)]) }
   }
 
+  /// Stores a version that the leader has made by itself.
+  static func register(_ draft: JobDraft, _ core: inout ServerCore, _ effects: inout Effects) {
+    _ = store(draft, Trigger.jobRegister, for: nil, &core, &effects)
+  }
+
   /// Writes a job and its evaluation. An unchanged job is not rewritten.
   @discardableResult
   private static func store(

@@ -76,6 +76,12 @@ struct RestartPlan: Record, Sendable {
             + "another node has room for it\(group.volumes.isEmpty ? "" : ", and its volumes").")
       }
       if job.type == .service, (group.update?.canary ?? 0) > 0 { warnings += canaryWarnings(of: group, in: job) }
+      let unkept: Set<String> = Set(allocations.flatMap { $0.taskStates().values.flatMap(\.imageVolumes) })
+      for path in unkept.sorted() where group.releaseRules != nil {
+        warnings.append(
+          "Service \(group.name) loses its files in \(path) if it changes its host. Run 'nomad deploy' first, which "
+            + "takes them into a volume.")
+      }
       if let outage = outage(of: group, job.type, running: allocations) { warnings.append(outage) }
       for (_, volume) in group.volumes
       where job.type == .service && !volume.isSticky && volumeCounts[volume.source, default: 0] > 1 {

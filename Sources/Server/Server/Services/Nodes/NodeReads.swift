@@ -71,10 +71,12 @@ extension Node {
   func shown(toTenantWith rights: Rights, in state: StateStore) -> Node {
     func mayMount(_ name: String) -> Bool { rights.allowsMounting(hostVolume: name, readOnly: true) }
     var node = withoutSecret.showingVolumes { mayMount($0.name) }
-    let copies = FormerCopy.all(in: attribute(FormerCopy.attribute))
+    let copies = formerCopies
     if attribute(Pressure.attribute) != nil || !copies.isEmpty {
-      let own = Set(state.hostVolumes.map(\.config).filter { mayMount($0.name) }.map(\.id))
-      let names = copies.filter { own.contains($0.volumeID) }.map(\.name)
+      // The records also know the volumes that have been deleted.
+      let known: [VolumeHistory] = copies.isEmpty ? [] : BackupCatalog(state).histories().filter { !$0.needsManagement }
+      let own = Set(known.map(\.volume.config).filter { mayMount($0.name) }.map(\.id))
+      let names = copies.filter { own.contains($0.volumeID) }.map(\.entry)
       var kept = (try? attributes.decoded()) ?? [:]
       kept[Pressure.attribute] = nil
       kept[FormerCopy.attribute] = names.isEmpty ? nil : names.joined(separator: ",")

@@ -56,7 +56,8 @@ struct BackupCatalog {
     } else if history.kind == .dynamic {
       history.kind = .deleted
     }
-    return history.kind == .deleted && history.snapshots.isEmpty && history.missing.isEmpty ? nil : history
+    let isRestorable: Bool = !history.snapshots.isEmpty || !history.deletedCopy.isEmpty
+    return history.kind == .deleted && !isRestorable && history.missing.isEmpty ? nil : history
   }
 
   /// The volume's snapshots, followed by those of its predecessors.
@@ -186,7 +187,7 @@ extension HostVolume {
   /// has set the volume aside, and is not merely unable to offer it.
   func newHome(in state: StateStore) -> Node? {
     guard self.state == HostVolume.unavailable, let former = node.flatMap(state.node), former.status == Node.ready,
-      FormerCopy.all(in: former.attribute(FormerCopy.attribute)).contains(where: { $0.volumeID == config.id }),
+      former.formerCopies.contains(where: { $0.volumeID == config.id }),
       case let holders = strayHolders(in: state), holders.count == 1
     else { return nil }
     return holders[0]

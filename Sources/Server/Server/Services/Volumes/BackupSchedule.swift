@@ -25,6 +25,10 @@ struct BackupSchedule {
   /// Something has happened that calls for a survey, even if backups are not scheduled.
   private var isSurveyDue = false
   private var hasPruneFailed = false
+  /// False in a rehearsal, whose repository belongs to the real cluster.
+  var mayTakeOver: Bool = false
+  /// Whether this leader has read the repository since it last tried to take it over.
+  private var hasSurveyed: Bool = false
 
   static let upload = VolumeChange(.backup, of: VolumeHistory.stateID)
   static let survey = VolumeChange(.survey, of: VolumeHistory.stateID)
@@ -59,15 +63,34 @@ struct BackupSchedule {
         if most >= VolumeHistory.expiredMax / 2, !hasPruneFailed { pauses[Self.prune] = nil }
         duties.append(Duty(change: Self.prune, pause: min(repository.interval * 4, .hours(24))))
       }
+      if isReadOnly, mayTakeOver, repository.isScheduled { duties += succession(catalog, repository, at: now.instant) }
       if repository.isScheduled || isSurveyDue { duties.append(Duty(change: Self.survey, pause: .zero)) }
     }
     pauses = pauses.filter { $0.value > now.instant }
     return duties.filter { pauses[$0.change] == nil }
   }
 
+  /// A rebuilt or recovered cluster takes the repository over once the former writer has missed three backups.
+  private mutating func succession(_ catalog: BackupCatalog, _ repository: BackupRepository, at now: Instant) -> [Duty]
+  {
+    let histories: [VolumeHistory] = catalog.histories().filter { $0.due(in: repository) != nil }
+    guard let own: VolumeHistory = histories.first(where: { $0.kind == .state }),
+      let silence: Interval = own.findings.writerSilence
+    else { return [] }
+    // The state is saved after each round of backups, as often as its own cost allows.
+    let shortest: Interval = histories.map { $0.interval(in: repository) }.min() ?? repository.interval
+    let limit: Interval = max(shortest, repository.followsCost ? own.affordableInterval : .zero, .seconds(20)) * 3
+    guard silence >= limit else {
+      pauses[Self.survey] = pauses[Self.survey].map { min($0, now + (limit - silence)) }
+      return []
+    }
+    return hasSurveyed ? [Duty(change: VolumeChange(.takeOver, of: own.id), pause: Self.retryDelay)] : []
+  }
+
   mutating func handleQueued(_ duty: Duty, at now: Instant) { pauses[duty.change] = now + duty.pause }
   mutating func handleStart(of change: VolumeChange) {
     if change == Self.upload { (isUploadDue, hasMoved) = (false, false) }
+    if change.action == .takeOver { hasSurveyed = false }
   }
   mutating func handleNewSettings() { pauses = [:] }
 
@@ -77,6 +100,7 @@ struct BackupSchedule {
     change.companions = []
     switch (change.action, succeeded) {
     case (.survey, _):
+      hasSurveyed = succeeded
       isSurveyDue = isSurveyDue && !succeeded
       pauses[change] = now + (succeeded ? Self.surveyInterval : Self.surveyRetryDelay)
     case (.takeOver, true):

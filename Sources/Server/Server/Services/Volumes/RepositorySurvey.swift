@@ -13,6 +13,7 @@ struct RepositorySurvey: Sendable {
   /// The short IDs of all snapshots in the repository.
   private let present: Set<Substring>
   private let foreignWrite: WallTime?
+  private let writerSilence: Interval?
   /// The writer's saved states that the records lack.
   private var unknownStates: [VolumeSnapshot] = []
   /// The records in the newest of those.
@@ -33,6 +34,8 @@ struct RepositorySurvey: Sendable {
     let claim = WriterClaim.current(among: states)
     writer = claim?.writer ?? origin.writer
     isWriter = writer == origin.writer
+    let hasWritten: Bool = states.contains { $0.claim?.writer == origin.writer }
+    writerSilence = hasWritten ? nil : states.last { $0.claim == claim }.map { now - $0.time }
 
     let known = own.knownIDs
     let unknown = states.filter { !known.contains($0.id.short) }
@@ -100,6 +103,7 @@ struct RepositorySurvey: Sendable {
     }
     if history.kind == .state {
       history.findings.writer = writer
+      history.findings.writerSilence = writerSilence
       history.findings.foreignWrite = foreignWrite ?? history.findings.foreignWrite
       history.findings.failure = failure
     }

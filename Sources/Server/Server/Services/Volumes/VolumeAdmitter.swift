@@ -23,6 +23,7 @@ struct VolumeAdmitter {
     volume.state = HostVolume.pending
     volume.indexes = RecordIndexes()
     volume.allocations = Encoded()
+    volume.config.isErased = false
     volume.createTime = query.now
     volume.modifyTime = query.now
     try RequestError.checkSize(volume.packed.count, of: "the volume", limit: 16 << 10)
@@ -43,10 +44,11 @@ struct VolumeAdmitter {
   }
 
   /// Volume names are unique on a node, and the ready-made policies give the names `shop--*` to the namespace `shop`.
-  /// So in any other namespace, only a caller who may mount such a name can take it.
+  /// So in any other namespace, only a caller who may mount such a name can take it. A tenant could otherwise also
+  /// block a name without a prefix.
   func requireName(of volume: HostVolume) throws(RequestError) {
     let name = String(volume.config.name.prefix { $0 != "[" })
-    guard name.contains("--"), !name.hasPrefix(volume.config.namespace + "--"),
+    guard name.contains("--") || query.caller.rights.isTenant, !name.hasPrefix(volume.config.namespace + "--"),
       !query.caller.rights.allowsMounting(hostVolume: name, readOnly: false)
     else { return }
     let right = "\(HostVolumeCapability.mountReadwrite.name) on the host_volume \(Denial.quote(name))"
@@ -125,6 +127,7 @@ struct VolumeAdmitter {
     }
     guard errors.isEmpty else { throw refusal("validating volume \(id) update failed: \(RequestError.list(errors))") }
     volume.createTime = old.createTime
+    volume.application = old.application
     // A ready volume stays ready, because no later change of state would end the caller's wait.
     if old.state == HostVolume.ready { volume.state = old.state }
   }

@@ -17,6 +17,16 @@ extension VolumeChange {
       try authorize(on: catalog.history(of: volumeID), query)
     }
     try resolveCompanions(catalog)
+    if action != .restore, !formerCopy.isEmpty { throw RequestError.invalid("only a restore takes a former copy") }
+    guard afterwards != .nothing else { return }
+    // The leader will act without the caller, so it is now that the caller must be allowed to.
+    try query.caller.require(.namespace([.submitJob]), on: .init(namespace: query.namespace))
+    guard afterwards == .rollback, let history: VolumeHistory = try catalog.history(of: volumeID) else { return }
+    let wanted: UInt64? = catalog.restorableSnapshots(of: history).first { $0.id.hasPrefix(snapshot) }?.version
+    for job in [history.volume].writers(in: catalog.state).flatMap({ catalog.state.versions(of: $0.key) })
+    where job.version == wanted {
+      try query.caller.requireRestoring(job, in: catalog.state, remedy: "leave out -rollback")
+    }
   }
 
   /// Leaves only IDs. They are of the volume's namespace, so the same rights cover them.

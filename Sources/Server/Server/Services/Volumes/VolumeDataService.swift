@@ -21,6 +21,8 @@ struct VolumeDataService: Service {
   private var isOpeningRepository = false
   /// Reading files of snapshots must not take all the threads that backups need.
   private var isReadingFile = false
+  /// The IDs of the restores that this leader has taken over.
+  private var resumed: Set<String> = []
 
   private static let checkInterval = Interval.seconds(3)
 
@@ -32,7 +34,10 @@ struct VolumeDataService: Service {
     // Even a state that knows of no move may have been restored from before one.
     guard BackupCatalog.isUsed(in: core.replica.state) || !core.replica.state.hostVolumes.isEmpty else { return }
     // The state may have been restored, and so be older than the repository.
-    if BackupCatalog(core.replica.state).repository != nil {
+    // Whoever follows a restore finds it again at once.
+    let catalog: BackupCatalog = BackupCatalog(core.replica.state)
+    for history in OwnTables.histories.rows(in: catalog.state).rows { settle(history, catalog, &core, &effects) }
+    if catalog.repository != nil {
       queue.add(BackupSchedule.survey, using: &effects.random)
     }
     queueChanged(&core)
@@ -42,6 +47,7 @@ struct VolumeDataService: Service {
     for case .running(let operation) in queue.entries.map(\.stage) { operation.cancel(&core, &effects) }
     queue = VolumeQueue()
     schedule = BackupSchedule()
+    resumed = []
     checkDue = nil
     core.volumeActivities = []
   }
@@ -129,6 +135,7 @@ struct VolumeDataService: Service {
     guard !queue.isFull else { throw RequestError.coded(429, "too many volumes are waiting; try again") }
     let node = try catalog.history(of: change.volumeID)?.volume.node
     let id = queue.add(change, on: node, isManual: true, using: &effects.random)
+    queue.setAuthor(of: id, to: core.author(query.caller).name)
     queueChanged(&core)
     core.respond(request.caller, &effects, with: EncodedFields("ID", id))
   }
@@ -157,7 +164,9 @@ struct VolumeDataService: Service {
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
     checkDue = core.now.instant + Self.checkInterval
     let catalog = BackupCatalog(core.replica.state)
+    for history in OwnTables.histories.rows(in: catalog.state).rows { settle(history, catalog, &core, &effects) }
     let isReadOnly = catalog.isReadOnly(forRaftCluster: core.region.raft.cluster)
+    schedule.mayTakeOver = !core.configuration.isRehearsal
     let duties = schedule.duties(catalog, isReadOnly: isReadOnly, isBackingUp: queue.hasBackup, at: core.now)
     for duty in duties where queue.hasRoom(for: duty) {
       if duty.mayWait, Turns(core).awaited(by: duty.change) != nil { continue }
@@ -165,6 +174,62 @@ struct VolumeDataService: Service {
       schedule.handleQueued(duty, at: core.now.instant)
     }
     queueChanged(&core)
+  }
+
+  // MARK: What outlasts a leader
+
+  /// Keeps the record of a volume that its node has set aside at this path, so that it can be restored by its name.
+  mutating func remember(
+    deleted volume: HostVolume, at path: String, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    guard let copy: FormerCopy = FormerCopy(name: String(path.split(separator: "/").last ?? "")) else { return }
+    do {
+      guard var history: VolumeHistory = try BackupCatalog(core.replica.state).history(of: volume.config.id) else {
+        return
+      }
+      history.deletedCopy = copy.name
+      history.volume.modifyTime = core.now.wall
+      try OwnTables.histories.write(history, id: history.id, &core, &effects)
+    } catch {
+      effects.log.log(.error, "nomad.volumes", "cannot record a deleted volume", ["error": RequestError(error).text])
+    }
+    queueChanged(&core)
+  }
+
+  /// Finishes a restore that is no longer in the queue, and forgets the copy of a deletion once that is gone. `stored` is
+  /// the row itself, in which `modifyTime` is that of the deletion.
+  @inline(never)
+  private mutating func settle(
+    _ stored: VolumeHistory, _ catalog: BackupCatalog, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    guard stored.unfinishedRestore != nil || !stored.deletedCopy.isEmpty,
+      !queue.entries.contains(where: { $0.change.volumeIDs.contains(stored.id) || $0.change.action == .survey })
+    else { return }
+    var history: VolumeHistory = stored
+    let isListed: Bool =
+      stored.volume.node.flatMap(catalog.state.node)?.formerCopies.contains { $0.name == stored.deletedCopy } == true
+    // A node lists a copy only some seconds after it has made it.
+    if !isListed, core.now.wall - stored.volume.modifyTime > .minutes(2) { history.deletedCopy = "" }
+    if let restore: UnfinishedRestore = stored.unfinishedRestore {
+      let isCommitted: Bool = catalog.state.hostVolume(stored.volume.key).map { $0.modifyTime > restore.since } == true
+      // A restore that has failed is not repeated, and neither is one that people have long stopped waiting for.
+      if !isCommitted, restore.term < core.region.raft.term.value, core.now.wall - restore.since < .hours(1),
+        resumed.insert(restore.id).inserted
+      {
+        queue.resume(restore, on: stored.volume.node)
+        return
+      }
+      do { if isCommitted, try !RestoreSequel.perform(restore, &core, &effects) { return } } catch {
+        effects.log.log(
+          .error, "nomad.volumes", "cannot finish a restore",
+          ["volume_id": stored.id, "error": RequestError(error).text])
+      }
+      history.unfinishedRestore = nil
+    }
+    guard history != stored else { return }
+    do { try OwnTables.histories.write(history, id: history.id, &core, &effects) } catch {
+      effects.log.log(.error, "nomad.volumes", "cannot update a record", ["error": RequestError(error).text])
+    }
   }
 
   private mutating func queueChanged(_ core: inout ServerCore) {
@@ -235,7 +300,13 @@ struct VolumeDataService: Service {
   private mutating func start(_ entry: inout VolumeQueue.Entry, _ core: inout ServerCore, _ effects: inout Effects) {
     do {
       let catalog = BackupCatalog(core.replica.state)
-      let plan = try VolumePlan(entry.change, catalog, newID: entry.activity.id, at: core.now.wall)
+      var plan = try VolumePlan(entry.change, catalog, newID: entry.activity.id, at: core.now.wall)
+      if plan.steps.contains(.restore), plan.steps.contains(.stop), !core.hasPlantedBug(.restoreIsNotRecorded) {
+        var restore: UnfinishedRestore = UnfinishedRestore()
+        (restore.id, restore.change, restore.author) = (entry.activity.id, entry.change, entry.author)
+        (restore.since, restore.term) = (core.now.wall, core.region.raft.term.value)
+        plan.record(restore)
+      }
       let origin = try StateOrigin(core, leadingSince: leadingSince)
       entry.stage = .running(
         VolumeOperation(entry.activity, plan, by: origin, isManual: entry.isManual, at: core.now.wall))
@@ -263,6 +334,7 @@ struct VolumeDataService: Service {
     }
     schedule.handleEnd(
       of: entry.change, succeeded: activity.failure.isEmpty, isManual: entry.isManual, at: core.now.instant)
+    if entry.change.action == .restore { checkDue = core.now.instant + .milliseconds(100) }
     entry.stage = .ending(lastWrite: core.region.raft.lastLogIndex)
   }
 

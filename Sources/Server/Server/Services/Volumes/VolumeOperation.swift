@@ -277,8 +277,9 @@ struct VolumeOperation {
         order.snapshot.bytes = plan.parts[part...].reduce(0) { $0 + min(max(0, $1.snapshot.bytes), 1 << 50) }
       }
       order.pass = pass
+      if verb == .adopt { order.formerCopy = activity.change.formerCopy }
       if verb == .retire, let copy = plan[part].history.abandonedCopy(on: order.nodeID) {
-        (order.abandonedAt, order.orderedAt) = (copy.since, now)
+        (order.abandonedAt, order.orderedAt) = (copy.divergedAt, now)
       }
       if verb == .backup || verb == .restore { order.repository = plan.repository.forVolumes }
       return order
@@ -472,10 +473,10 @@ struct VolumeOperation {
         var history = try BackupCatalog(core.replica.state).history(of: plan[part].history.id)
       else { break }
       history.forgetAbandonedCopy(on: node)
-      copy.path = reply.formerPath
+      (copy.path, copy.lastWrite) = (reply.formerPath, reply.lastWrite)
       if reply.hasChanged, !copy.path.isEmpty, !core.hasPlantedBug(.changedCopyIsForgotten) {
         history.abandonedCopies.append(copy)
-        remarks.append("It was written to after it had been replaced.")
+        remarks.append("It has newer data than the volume.")
       }
       try OwnTables.histories.write(history, id: history.id, &core, &effects)
     case .upload:

@@ -116,7 +116,7 @@ struct VolumePlan {
     repository = catalog.repository ?? BackupRepository()
     source = history.volume.node
     target = history.volume
-    if catalog.repository == nil,
+    if catalog.repository == nil, change.formerCopy.isEmpty,
       [.backup, .restore, .survey, .takeOver, .listFiles, .readFile].contains(change.action)
     {
       throw RequestError.invalid("there is no repository; 'nomad volume backup enable' sets one up")
@@ -135,7 +135,10 @@ struct VolumePlan {
       history.isExcluded = change.action == .exclude
       steps = [.record]
     case (.listFiles, _), (.readFile, _): try chooseSnapshot(change, catalog)
-    case (.restore, _): try planRestore(change, catalog, newID: newID, at: now)
+    case (.restore, _):
+      try change.formerCopy.isEmpty ? chooseSnapshot(change, catalog) : chooseCopy(change, catalog)
+      try planRestore(change, catalog, newID: newID, at: now)
+      if !change.formerCopy.isEmpty { steps.removeAll { $0 == .restore } }
     case (_, .deleted): throw RequestError.invalid("the volume has been deleted; 'nomad volume restore' brings it back")
     case (.backup, _):
       _ = try Self.workingNode(history.volume.config.nodeID, state)
@@ -222,11 +225,34 @@ struct VolumePlan {
     snapshot = found
   }
 
+  /// The copy must be of this volume, or of one that it has succeeded. The node says whether it still has it.
+  private mutating func chooseCopy(_ change: VolumeChange, _ catalog: BackupCatalog) throws {
+    guard let id: String = FormerCopy(name: change.formerCopy)?.volumeID, change.companions.isEmpty,
+      let origin: VolumeHistory = try catalog.history(of: id), id == history.id || origin.precedes(history)
+    else { throw RequestError.invalid("that is no former copy of this volume; 'nomad volume copies' lists them") }
+    try Self.requireOwnDirectory(origin.volume)
+    // This tells the node whether the copy is a file system of its own, which a task could fake in a plain folder.
+    let capacity: HostVolumeConfig = origin.volume.config
+    (target.config.bytes, target.config.bytesMin, target.config.bytesMax) = (
+      capacity.bytes, capacity.bytesMin, capacity.bytesMax
+    )
+    let node: Node = try Self.workingNode(change.nodeID.isEmpty ? target.config.nodeID : change.nodeID, catalog.state)
+    guard node.attribute(KeptPath.attribute.name) == nil else { return }
+    throw RequestError.invalid("the agent of \(node.name) is too old for this; upgrade its nomadd")
+  }
+
+  /// Has the restore recorded before anything else, so that another leader can finish it.
+  mutating func record(_ restore: UnfinishedRestore) {
+    history.unfinishedRestore = restore
+    history.unfinishedRestore?.change.snapshot = snapshot.id
+    history.unfinishedRestore?.version = snapshot.version
+    if steps.first != .record { steps.insert(.record, at: 0) }
+  }
+
   private mutating func planRestore(
     _ change: VolumeChange, _ catalog: BackupCatalog, newID: String, at now: WallTime
   ) throws {
     let state = catalog.state
-    try chooseSnapshot(change, catalog)
     if change.name.isEmpty, history.kind != .deleted {
       try Self.requireOwnDirectory(target)
       steps = [.restore, .withhold, .stop, .noteLosses, .adopt, .commit]
@@ -236,6 +262,7 @@ struct VolumePlan {
         target.config.id = newID
         target.config.name = change.name
         target.createTime = now
+        target.application = ""
       }
       if let text = target.config.nameError { throw RequestError.invalid(text) }
       if target.config.plugin != "mkdir" { target.config.bytes = 0 }
@@ -272,6 +299,7 @@ struct VolumePlan {
         self[index].history.forgetAbandonedCopy(on: "\(source)")
         var copy = AbandonedCopy()
         (copy.nodeID, copy.since) = ("\(source)", now)
+        if isRestore { copy.restoredTo = self[index].snapshot.time }
         let copies = self[index].history.abandonedCopies
         // A node that has just returned is ready before it has stopped the tasks that were given up.
         let mayRun =
@@ -302,7 +330,12 @@ struct VolumePlan {
     let name = volume.config.name
     let holders = state.hostVolumes(on: node.id).filter { $0.config.name == name }.map(\.config.id)
     guard (holders + [node.offeredVolumes[name]?.id ?? volume.config.id]).allSatisfy({ $0 == volume.config.id }) else {
-      throw .invalid("\(node.name) has another volume named \(name); delete that, or choose another host")
+      let isOwn: Bool = state.hostVolumes(on: node.id).contains {
+        $0.config.name == name && $0.config.namespace == volume.config.namespace
+      }
+      let remedy: String =
+        isOwn ? "delete that, or choose another host" : "that is somebody else's, so choose another host"
+      throw .invalid("\(node.name) has another volume named \(name); \(remedy)")
     }
   }
 

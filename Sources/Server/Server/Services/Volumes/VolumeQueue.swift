@@ -21,6 +21,8 @@ struct VolumeQueue {
     var isCancelled = false
     /// A user has asked for it.
     var isManual = false
+    /// The name of the token that has asked for it.
+    var author: String = ""
     /// Set while it waits for other work on its application, and not for this queue.
     var turn: (since: Instant, askAt: Instant)?
 
@@ -97,6 +99,17 @@ struct VolumeQueue {
   }
 
   /// Returns the ID of the change's activity.
+  mutating func setAuthor(of id: String, to name: String) {
+    for index in entries.indices where entries[index].activity.id == id { entries[index].author = name }
+  }
+
+  /// Queues a restore that an earlier leader has begun, under its ID.
+  mutating func resume(_ restore: UnfinishedRestore, on node: NodeID?) {
+    var activity: VolumeActivity = VolumeActivity()
+    (activity.id, activity.change, activity.text) = (restore.id, restore.change, "Continuing under a new leader")
+    entries.append(Entry(activity: activity, node: node, isManual: true, author: restore.author))
+  }
+
   @discardableResult
   mutating func add(
     _ change: VolumeChange, on node: NodeID? = nil, isManual: Bool = false, using random: inout RandomSource

@@ -103,6 +103,7 @@ struct VolumeService: Service {
         ?? orphanedVolume(wanted, query)
     else { throw RequestError.refused("no such volume: \(wanted.volumeID)") }
     var operation = Operation(caller: request.caller, method: request.method, volume: volume, isForced: wanted.isForced)
+    operation.volume.config.isErased = wanted.erases
     operation.showsUsers = query.caller.rights.allows(.hostVolumeRead, in: volume.config.namespace)
     try begin(operation, &planning, &core, &effects)
   }
@@ -274,6 +275,9 @@ struct VolumeService: Service {
     operations[number]?.stage = .calling
     NodeCall.hostVolume(operation.method).send(operation.volume.config, to: node, &core, &effects) {
       server, answer, effects in
+      if operation.method == .hostVolumeDelete, case .success(let gone) = answer {
+        server.volumeData.remember(deleted: operation.volume, at: gone.path, &server.core, &effects)
+      }
       server.volumes.answered(number, answer, &server.core, &effects)
     }
   }
@@ -303,13 +307,14 @@ struct VolumeService: Service {
     write(number, &core, &effects)
   }
 
-  /// A node that misses this goes on listing its copies, which `volume copies -delete` then removes.
+  /// The copies on other nodes share the volume's fate. A node that misses this keeps them until `volume copies
+  /// -delete`.
   private static func deleteCopies(of volume: HostVolume, _ core: inout ServerCore, _ effects: inout Effects) {
     guard volume.config.plugin == "mkdir" else { return }
     var holders: [NodeID] = []
     core.replica.state.forEachNode { node in
-      let copies = FormerCopy.all(in: node.attribute(FormerCopy.attribute))
-      if node.id != volume.node, copies.contains(where: { $0.volumeID == volume.config.id }) { holders.append(node.id) }
+      let isHolder: Bool = node.formerCopies.contains { $0.volumeID == volume.config.id }
+      if node.id != volume.node, isHolder { holders.append(node.id) }
     }
     for node in holders {
       NodeCall.hostVolume(.hostVolumeDelete).send(volume.config, to: node, &core, &effects) { _, _, _ in }

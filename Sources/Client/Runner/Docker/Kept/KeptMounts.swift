@@ -1,0 +1,191 @@
+import Base
+import Client
+import Glibc
+import HTTP
+import Reactor
+import Workload
+
+/// Provides the `KeptPath`s of a task before its container is made. A path that is new to its volume gets what the
+/// instance's former container had there, or else the image's files.
+struct KeptMounts {
+  /// The last container that this instance had on this node, which may be that of the task's last run.
+  struct FormerContainer {
+    let predecessor: ServiceInstance.Predecessor
+    let description: JSONValue
+
+    var id: String { description["Id"]?.string ?? "" }
+
+    /// The `ImageVolume`s that it has, each with its directory on the host.
+    var imageVolumes: [(volume: ImageVolume, directory: String)] { ImageVolume.all(in: description) }
+  }
+
+  /// What `provide` has done.
+  struct Outcome {
+    /// They take the place of the task's own binds at these paths.
+    var mounts: [TaskMount] = []
+    /// For task events.
+    var remarks: [String] = []
+  }
+
+  let task: TaskSpecification
+  let config: DockerConfig
+  let allocations: String
+  let engine: DockerEngine
+
+  /// Added to a task's name for the container from which its image's files are read.
+  static let sourceSuffix: String = ".files"
+
+  func formerContainer() async throws -> FormerContainer? {
+    let own: ServiceInstance.Predecessor = ServiceInstance.Predecessor(id: task.id.allocation, sameTemplates: [])
+    for predecessor in [own] + (task.service?.predecessors ?? []) {
+      let name: String = ContainerRequest.name(TaskID(allocation: predecessor.id, task: task.id.task)).percentEncoded()
+      let answer = try await engine.response("GET", "/containers/\(name)/json")
+      // Going on without an answer would start the service without its data.
+      guard answer.isSuccessOrNotFound else { throw Self.failure("the former container cannot be inspected") }
+      guard let found: JSONValue = answer.json, found["State"]?["Status"]?.string != "created" else { continue }
+      return FormerContainer(predecessor: predecessor, description: found)
+    }
+    return nil
+  }
+
+  func provide(from image: ImageStore.LocalImage, after former: FormerContainer?) async throws -> Outcome {
+    var outcome: Outcome = Outcome()
+    for kept in task.keptPaths {
+      let volume: KeptVolume = KeptVolume(directory: kept.source)
+      let bind: [String]? = Self.bind(at: kept.destination, in: config)
+      let own: String = KeptVolume.entry(for: kept.destination, ofReplica: task.service?.index ?? 0)
+      let entry: String = bind == nil ? own : KeptVolume.sentEntry
+      do {
+        if let bind {
+          let aside: [String] = try await send(from: bind[0], to: volume, for: image, after: former)
+          outcome.remarks += aside.map {
+            "The release has changed a file in \(kept.destination) that the service had changed too. That is now \($0)"
+          }
+        } else if !volume.has(entry) {
+          try await fill(entry, of: volume, with: kept.destination, from: image, after: former)
+        }
+      } catch let failure as VolumeFailure {
+        throw Self.failure("\(kept.destination): \(failure)")
+      }
+      let isReadOnly: Bool = bind?.dropFirst(2).contains("ro") == true
+      outcome.mounts.append(
+        TaskMount(source: volume.path(of: entry), destination: kept.destination, isReadOnly: isReadOnly, mode: ""))
+    }
+    return outcome
+  }
+
+  /// The parts of the entry of `volumes` that mounts sent files at this path.
+  static func bind(at path: String, in config: DockerConfig) -> [String]? {
+    config.volumes.map { $0.fields(separatedBy: ":") }.first { $0.count > 1 && $0[1] == path }
+  }
+
+  private static func failure(_ text: String) -> TaskFailure {
+    TaskFailure(.driver, "cannot keep the service's files: \(text)", isFinal: false)
+  }
+
+  // MARK: Files of the job
+
+  /// `place` is where the task's directory has them.
+  private func send(
+    from place: String, to volume: KeptVolume, for image: ImageStore.LocalImage, after former: FormerContainer?
+  )
+    async throws -> [String]
+  {
+    let sent: [TaskSpecification.File] = task.files.filter { ($0.path + "/").hasPrefix(place + "/") }
+    let files: [KeptVolume.SentFile] = sent.map {
+      KeptVolume.SentFile(suffix: String($0.path.dropFirst(place.count)), bytes: $0.bytes, permissions: $0.permissions)
+    }
+    let same: Set<String> = former?.predecessor.sameTemplates ?? []
+    let unchanged: Set<String> = Set(files.map(\.suffix).filter { same.contains(place + $0) })
+    // The former container could replace `place` itself, which `cp` does not follow, but not the folder above it.
+    let isPlain: Bool = ["local", "secrets"].contains(place.pathParts.first ?? "") && place.pathParts.count == 2
+    let origin: String? = former.map { "\(allocations)/\($0.predecessor.id)/\(task.id.task)/\(place)" }
+    // An account that the image knows by name stands for the first user of a laptop, as with Compose there.
+    let user: Substring = (task.user.isEmpty ? image.user : task.user).prefix { $0 != ":" }
+    let owner: uid_t = uid_t(user) ?? (["", "root"].contains(user) ? 0 : 1000)
+    let now: WallTime = engine.loop.wall
+    return try await engine.loop.work(in: .bulk) {
+      if isPlain, let origin, !place.hasSuffix("/.."), FileTree.status(origin) != nil {
+        try volume.fill(KeptVolume.sentEntry) { try KeptVolume.run(["cp", "-a", "-T", "--", origin, $0]) }
+      }
+      return try volume.update(files, unchanged: unchanged, owner: owner, at: now)
+    }
+  }
+
+  // MARK: Folders of the container
+
+  private func fill(
+    _ entry: String, of volume: KeptVolume, with path: String, from image: ImageStore.LocalImage,
+    after former: FormerContainer?
+  ) async throws {
+    if let directory: String = former?.imageVolumes.first(where: { $0.volume.path == path })?.directory {
+      return try await engine.loop.work(in: .bulk) {
+        // On one file system, a database of any size needs neither time nor room.
+        guard unsafe rename(directory, volume.path(of: entry)) != 0 else { return }
+        try volume.fill(entry) { try KeptVolume.run(["cp", "-a", "-T", "--reflink=auto", "--", directory + "/", $0]) }
+      }
+    }
+    if let former, try await !Self.changes(of: former.id, at: path, engine).isEmpty {
+      return try await copy(path, of: former.id, to: entry, of: volume)
+    }
+    let name: String = ContainerRequest.name(
+      TaskID(allocation: task.id.allocation, task: task.id.task + Self.sourceSuffix)
+    )
+    .percentEncoded()
+    // It never starts. The label and the mount let `DockerGarbageCollector` find it if the agent dies meanwhile.
+    let body: JSONValue = [
+      "Image": .string(image.id), "Entrypoint": ["none"],
+      "Labels": .object([ContainerRequest.label: .string("\(task.id.allocation)")]),
+      "HostConfig": [
+        "NetworkMode": "none", "Binds": [.string("\(allocations)/\(task.id.allocation)/alloc:/alloc:ro")],
+      ],
+    ]
+    _ = try await callback { engine.remove(container: name, completion: $0).cancel }
+    defer { engine.remove(container: name) { _ in } }
+    let made = try await callback {
+      engine.sendRequest("POST", "/containers/create?name=\(name)", body, completion: $0).cancel
+    }
+    if let failure = made.failure { throw Self.failure("the image cannot be read: \(failure.text)") }
+    try await copy(path, of: name, to: entry, of: volume)
+  }
+
+  /// A path that the container lacks becomes an empty folder.
+  private func copy(_ path: String, of container: String, to entry: String, of volume: KeptVolume) async throws {
+    let address = { (path: String) in "/containers/\(container)/archive?path=\(path.percentEncoded())" }
+    let found = try await engine.response("HEAD", address(path))
+    guard found.isSuccessOrNotFound else { throw Self.failure("\(path) cannot be read") }
+    let isMissing: Bool = found.failure != nil
+    // With the dot, the engine follows a link to a folder, and refuses a file.
+    let isFolder: Bool = try await engine.response("HEAD", address(path + "/.")).failure == nil
+    let url: String = "http://engine" + address(isFolder ? path + "/." : path)
+    let socket: String = engine.socket
+    try await engine.loop.work(in: .bulk) {
+      try volume.fill(entry) { place in
+        let folder: String = isFolder || isMissing ? place : place + ".unpacked"
+        guard unsafe mkdir(folder, 0o700) == 0, unsafe chmod(folder, 0o777) == 0 else {
+          throw VolumeFailure(cannot: "create \(folder)")
+        }
+        if isMissing { return }
+        try ProgramCall.require("curl")
+        try KeptVolume.run(["curl", "-q", "-sSf", "--noproxy", "*", "--unix-socket", socket, "-o", place + ".tar", url])
+        try KeptVolume.run(["tar", "--numeric-owner", "-xpf", place + ".tar", "-C", folder])
+        guard !isFolder, unsafe rename("\(folder)/\(path.pathParts.last ?? "")", place) != 0 else { return }
+        throw VolumeFailure(cannot: "unpack it")
+      }
+    }
+  }
+
+  /// What a container has added or changed in its own file system at or below a path, in the order of the paths.
+  static func changes(of container: String, at path: String, _ engine: DockerEngine) async throws
+    -> [(path: String, isNew: Bool)]
+  {
+    let answer = try await engine.response("GET", "/containers/\(container)/changes")
+    if let failure = answer.failure { throw Self.failure("its changes cannot be read: \(failure.text)") }
+    // The engine numbers the kinds: changed, added and deleted.
+    let all: [(path: String, kind: Int64)] = (answer.json?.array ?? []).map {
+      ($0["Path"]?.string ?? "", $0["Kind"]?.integer ?? 0)
+    }
+    return all.filter { $0.kind < 2 && ($0.path + "/").hasPrefix(path + "/") }.map { ($0.path, $0.kind == 1) }
+      .sorted { $0.0 < $1.0 }
+  }
+}
