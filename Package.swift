@@ -133,7 +133,7 @@ let package = Package(
     module("Languages/HCL", ["JSON", "SavedText"]),
     module("Languages/Policies", ["ACL", "HCL"]),
     module("Languages/JobFile", ["Crypto", "JobSchema", "Patterns", "CJobFile", "CYAML"]),
-    module("Languages/Compose", ["IngressRecords", "JobFile", "SavedText"]),
+    module("Languages/Compose", ["IngressRecords", "JobFile", "SavedText", "Workload"]),
     module("Languages/Templates", ["JobFile"]),
 
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),

@@ -14,6 +14,8 @@ struct Separation {
   private(set) var addresses: [String: Set<JobKey>] = [:]
   /// The hosts' IPv4 addresses outside the private network, and their ports that all may reach.
   private(set) var hosts: Set<String> = [], publicPorts: Set<Port> = []
+  /// By the address of a task on this node, the addresses in its own job with which it shares no network.
+  private(set) var apart: [String: Set<String>] = [:]
   /// The addresses of each job on this node.
   let callers: [JobKey: [String]]
   private let jobs: [JobKey: JobAccess]
@@ -35,6 +37,26 @@ struct Separation {
     for service in directory.services { grant(service, plan) }
     for port in Array(ports.keys) { ports[port]?.formUnion(addresses[port.address] ?? []) }
     findHosts(plan)
+    for job in callers.keys { keepApart(in: job, plan) }
+  }
+
+  private mutating func keepApart(in job: JobKey, _ plan: ServicePlan) {
+    let declared: [JobAccess.Service] = jobs[job]?.services.filter { !$0.networks.isEmpty } ?? []
+    guard !declared.isEmpty else { return }
+    let members: [(networks: Set<String>, stable: String, own: [String])] = plan.input.directory.services.compactMap {
+      service in
+      guard service.job == job, let networks: [String] = declared.first(where: { $0.name == service.name })?.networks
+      else { return nil }
+      return (Set(networks), service.address, service.instances.map(\.address).filter { plan.owners[$0] == job })
+    }
+    for member in members {
+      let local: [String] = member.own.filter { plan.callers[$0] != nil }
+      guard !local.isEmpty else { continue }
+      let others: [String] = members.filter { $0.networks.isDisjoint(with: member.networks) }.flatMap {
+        $0.own + [$0.stable]
+      }
+      for address in local { apart[address, default: []].formUnion(others.filter { !$0.isEmpty && $0 != address }) }
+    }
   }
 
   func holders(of privilege: NetworkPrivilege) -> Set<JobKey> {

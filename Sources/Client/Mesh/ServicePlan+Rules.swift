@@ -115,6 +115,9 @@ extension ServicePlan {
     sets += [
       ElementSet("task_ports", "ipv4_addr . inet_service : verdict", ports),
       ElementSet("tasks", "ipv4_addr : verdict", tasks),
+      ElementSet(
+        "apart", "ipv4_addr . ipv4_addr",
+        access.apart.flatMap { own, others in others.map { .init(.address(own), .address($0)) } }),
       ElementSet("nodes", "ipv4_addr", subnets.values.map { .init(.address("\($0.node)")) }),
       ElementSet("hosts", "ipv4_addr", access.hosts.map { .init(.address($0)) }),
       ElementSet("public_ports", "ipv4_addr . inet_service", access.publicPorts.compactMap { element($0) }),
@@ -125,7 +128,10 @@ extension ServicePlan {
     // A node itself refuses its ports that belong to no task.
     text += Self.chain(
       "to_task",
-      [monitors, "\(port) vmap @task_ports", "ip daddr vmap @tasks", "ip daddr @nodes accept", "goto forbid"]
+      [
+        "ip saddr . ip daddr @apart goto refuse", monitors, "\(port) vmap @task_ports", "ip daddr vmap @tasks",
+        "ip daddr @nodes accept", "goto forbid",
+      ]
     )
     text += Self.chain("to_host", ["\(port) @public_ports accept", accept(access.holders(of: .hosts)), "goto forbid"])
     // Clouds also serve names and the time there.

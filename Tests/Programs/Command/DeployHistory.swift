@@ -97,7 +97,6 @@ struct ModelCheckout {
 struct ModelCluster {
   struct Version {
     var job: JobView
-    var variables: String
     var design: ApplicationDesign
   }
 
@@ -111,7 +110,7 @@ struct ModelCluster {
   func plan(_ design: ApplicationDesign, from checkout: ModelCheckout, hosts: [String]? = nil) throws -> DeployPlan {
     var running = RunningApplication(
       name: "shop", namespace: "default", versions: versions.prefix(3).map(\.job),
-      variables: versions.first?.variables ?? "", record: ApplicationRecord(GuardedVariable(path: "", items: record)),
+      variables: "", record: ApplicationRecord(GuardedVariable(path: "", items: record)),
       variable: GuardedVariable(path: "", items: secrets))
     running.plantedBug = bug
     let application = try Application(
@@ -127,8 +126,8 @@ struct ModelCluster {
       case .record(let items): record = items
       case .secrets(let items): secrets = items
       case .volumes: break
-      case .register(let variables):
-        if plan.isChanged { add(Version(job: plan.job, variables: variables, design: design)) }
+      case .register(let job):
+        if plan.isChanged { add(Version(job: job, design: design)) }
         versions[0].design = design
       }
     }
@@ -139,7 +138,7 @@ struct ModelCluster {
     var job = version.job.json.object ?? JSONObject()
     (job["JobModifyIndex"], job["Stable"]) = (.integer(Int64(versions.count + 1)), true)
     versions.insert(
-      Version(job: JobView(json: .object(job)), variables: version.variables, design: version.design), at: 0)
+      Version(job: JobView(json: .object(job)), design: version.design), at: 0)
   }
 
   private var tasks: [TaskView] { versions.first?.job.taskGroups.flatMap(\.tasks) ?? [] }

@@ -122,8 +122,7 @@ import Testing
     let both = design([Mount(source: "/srv/b/data", target: "/d")], [Mount(source: "/srv/a/data", target: "/d")])
     var cluster = try cluster(both)
     let numbered = cluster.versions[0].job.json.text().replacing("b-data", with: "data-2")
-    cluster.versions[0].job = JobView(json: try JSONValue(parsing: Array(numbered.utf8)))
-    cluster.versions[0].variables = ""
+    cluster.versions[0].job = JobView(json: try JSONValue(parsing: Array(numbered.utf8)).without("Release"))
     cluster.record = cluster.record.filter { item in
       !["source:", "owners:", "origin", "inputs"].contains { item.key.hasPrefix($0) }
     }
@@ -160,7 +159,11 @@ import Testing
   func `the VOLUME of an image is lost with its allocation`(annotation: String, names: [String]) throws {
     let plan = try cluster(design([])).plan(design([]), from: owner)
     var running = plan.running
-    running.imageVolumes = ["web": ["/store"]]
+    let instance: JSONValue = [
+      "TaskGroup": "web", "DesiredStatus": "run", "ClientStatus": "running",
+      "TaskStates": ["web": ["ImageVolumes": ["/store"]]],
+    ]
+    running.instances = [AllocationView(json: instance)]
     let memory: JSONValue = ["Type": "Edited", "Name": "MemoryMB", "Old": "400", "New": "160"]
     let task: JSONValue = [
       "Type": "Edited", "Annotations": [.string(annotation)], "Fields": [["Type": "Added", "Name": "Env[DEBUG]"]],

@@ -8,6 +8,7 @@ import Workload
 /// Releases of groups with `ReleaseRules`, on one node with 1,000 MB and the volume `data`.
 @Suite struct ReleaseRulesTests {
   private struct NoNeeds: ReleaseNeeds {
+    func keepers(of group: JobGroup, in job: Job) -> [RecordID<NodeProfile>] { [] }
     func preparedNodes(of deployment: DeploymentID) -> [String: RecordID<NodeProfile>]? { nil }
     func earlierWork(than job: Job) -> String? { nil }
     func missingSecret(of group: JobGroup, in job: Job) -> String? { nil }

@@ -179,7 +179,8 @@ import Workload
       #expect(server.state.access.tokens[version.accessorID]?.name == version.name)
     }
     #expect(
-      server.state.job(web)?.automaticallyReverted(keeping: []).definition.author == JobAuthor(name: "auto_revert"))
+      server.state.job(web)?.automaticallyReverted(from: nil, keeping: []).definition.author
+        == JobAuthor(name: "auto_revert"))
   }
 
   @Test func `the same job from somebody else is no change`() throws {

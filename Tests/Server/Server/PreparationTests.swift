@@ -96,7 +96,7 @@ import Workload
     try run("web:2")
     try answer(ImageFetchProgress(isBusy: true))
     server.pass(.seconds(7))
-    #expect(running == untouched && description == Deployment.preparingDescription)
+    #expect(running == untouched && DeploymentPhase(description: description) == .preparing)
     try addNode(2, memory: 400)
     try answer()
     #expect(running == ["db 1 n1", "web 1 n1"] && description == "Deployment is running")

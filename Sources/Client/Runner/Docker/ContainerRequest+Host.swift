@@ -10,6 +10,8 @@ extension ContainerRequest {
       "\(directory.allocation)/alloc:/alloc", "\(directory.task)/local:/local", "\(directory.task)/secrets:/secrets",
       "\(directory.allocation)/alloc/logs:/alloc/logs:ro",
     ]
+    // The engine must not give the host's own files another label.
+    var zones: [String] = []
     if !config.volumeDriver.isEmpty {
       guard settings.allowsVolumes else {
         throw .notAllowedByOperator(
@@ -17,13 +19,23 @@ extension ContainerRequest {
       }
       host.add("VolumeDriver", config.volumeDriver)
     }
-    for volume in config.volumes { binds.append(try bind(volume)) }
+    for volume in config.volumes {
+      guard let zone: String = ReleaseRules.zoneFiles.first(where: { volume == "\($0):\($0):ro" }),
+        specification.service != nil
+      else {
+        binds.append(try bind(volume))
+        continue
+      }
+      // Not every distribution has both files, and the engine would make a folder in the place of one.
+      if !isMissing(zone) { zones.append(volume) }
+    }
     if try hosts() != nil, !hasOwnMount(at: Self.hostsPath) {
       binds.append("\(directory.allocation)/\(GroupHosts.name):\(Self.hostsPath)")
     }
     if !settings.selinuxLabel.isEmpty {
       binds = binds.map { "\($0)\($0.fields(separatedBy: ":").count > 2 ? "," : ":")\(settings.selinuxLabel)" }
     }
+    binds += zones
     host.add("Binds", binds)
     if !settings.allowsVolumes { try requireAllowedMountTargets() }
     var mounts: [JSONValue] = []

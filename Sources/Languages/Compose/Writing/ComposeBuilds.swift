@@ -155,7 +155,11 @@ struct ComposeBuilds {
         words += ["--build-arg", name]
         continue
       }
-      if isSecret { noteArgument(name, at: value) }
+      guard !isSecret else {
+        throw ComposeError(
+          "This machine's list of processes would show \(name). Pass it under build.secrets, or give it a name such as "
+            + "APP_TOKEN, which no program but the build reads.", at: value.place)
+      }
       words += ["--build-arg", "\(name)=\(traced.text)"]
     }
     for entry in build["secrets"]?.elements ?? [] {
@@ -167,7 +171,7 @@ struct ComposeBuilds {
     // The classic builder knows neither.
     if words.contains("--secret") || words.contains("--build-context") { environment["DOCKER_BUILDKIT"] = "1" }
     words.append(
-      Self.isRemote(context) ? remote(context, at: build["context"] ?? build) : try local(context, at: build))
+      Self.isRemote(context) ? try remote(context, at: build["context"] ?? build) : try local(context, at: build))
     return .init(image: service.image, arguments: words, environment: environment, startsFromOwnImage: hasBase)
   }
 
@@ -178,19 +182,17 @@ struct ComposeBuilds {
     return shown.hasPrefix("-") || shown.contains(where: ":@".contains) ? path : shown
   }
 
-  private func remote(_ address: String, at value: ComposeValue) -> String {
-    if let secret = value.traced.sources.first(where: secrets.isPassword) { noteArgument(secret.name, at: value) }
-    return address
-  }
-
-  private func noteArgument(_ name: String, at value: ComposeValue) {
-    note("During the build, this machine's list of processes shows \(name). build.secrets would hide it.", value)
+  private func remote(_ address: String, at value: ComposeValue) throws -> String {
+    guard let secret = value.traced.sources.first(where: secrets.isPassword) else { return address }
+    throw ComposeError(
+      "This machine's list of processes would show \(secret.name). Clone that repository, and name its folder.",
+      at: value.place)
   }
 
   private func additionalContext(_ value: ComposeValue) throws -> String {
     try value.requireLocalChoice(of: "what is built")
     let text = try value.string()
-    if Self.isRemote(text) || text.hasPrefix("docker-image://") { return remote(text, at: value) }
+    if Self.isRemote(text) || text.hasPrefix("docker-image://") { return try remote(text, at: value) }
     if text.hasPrefix(Self.servicePrefix) {
       guard let other = services.first(where: { Self.servicePrefix + $0.name == text }), other["build"] != nil else {
         throw value.expected("a service that has a build, and is in the active profiles")

@@ -39,11 +39,16 @@ extension ComposeConverter {
     var files: [MountedFile] = []
     var paths = [root][...]
     var total = 0
+    // Only a file makes its folder.
+    var placeholders: [MountedFile] = []
     while let path = paths.popFirst() {
       switch host.entry(path) {
       case .missing, .other: return nil
       case .folder(let names):
         paths += names.sorted().filter { !$0.isOne(of: Self.ignoredFiles) }.map { path + "/" + $0 }
+        if path != root, names.allSatisfy({ $0.isOne(of: Self.ignoredFiles) }) {
+          placeholders.append(MountedFile(path: path + "/.keep", text: ""))
+        }
         guard paths.endIndex <= Self.filesMax + 1 else { return nil }
       case .file(let size, let isExecutable):
         total += size
@@ -59,7 +64,7 @@ extension ComposeConverter {
         files.append(file)
       }
     }
-    return files
+    return files.isEmpty ? [] : files + placeholders
   }
 
   /// `kind` is `secrets` or `configs`.

@@ -11,7 +11,7 @@ extension ComposeConverter {
       own.map { ComposePort(target: $0, published: service.isOnHost ? $0 : nil, isPublic: false) } + service.ports
     secrets.begin(service.name)
     var environment = (service["environment"]?.useMembers() ?? []).map {
-      (name: $0.name, text: secrets.hiding(variable: $0.name, $0.value))
+      (name: $0.name, text: secrets.hiding(environmentVariable: $0.name, $0.value))
     }
     let check = try check(of: service, environment: &environment)
     let release = ComposeRelease(service: service)
@@ -41,7 +41,7 @@ extension ComposeConverter {
         }
       }
     }
-    if !service.kept.isEmpty {
+    if !service.kept.isEmpty || service.hasHostZone {
       group.block("constraint") {
         $0.set("attribute", expression: "\"${attr.\(KeptPath.attribute.name)}\"")
         $0.set("operator", "is_set")
@@ -75,9 +75,9 @@ extension ComposeConverter {
       }
       group.block("service") { block in
         block.set("name", expression: expression)
-        guard index == 0 else { return }
+        guard index == 0 else { return block.set("tags", list: networkTags(of: service)) }
         block.set("port", ports.first)
-        block.set("tags", list: (service.endpoints.first?.tags ?? []) + service.accessTags)
+        block.set("tags", list: (service.endpoints.first?.tags ?? []) + service.accessTags + networkTags(of: service))
         block.block("check") { $0 = check }
       }
     }
@@ -85,9 +85,14 @@ extension ComposeConverter {
       group.block("service") {
         $0.set("name", "\(service.name.slug)-\(endpoint.port)")
         $0.set("port", label)
-        $0.set("tags", list: endpoint.tags)
+        $0.set("tags", list: endpoint.tags + networkTags(of: service))
       }
     }
+  }
+
+  /// Empty if every service of the file may reach every other anyway.
+  private func networkTags(of service: ComposeService) -> [String] {
+    hasSeparateNetworks ? service.networks.sorted().map { JobAccess.networkPrefix + $0 } : []
   }
 
   /// A check sees the task's environment but not its `secret` block, so `environment` gets the secrets that it needs.

@@ -1,4 +1,5 @@
 import Base
+import Workload
 
 /// What becomes of each mount. Data goes into volumes, and small files travel with the job.
 extension ComposeConverter {
@@ -13,6 +14,7 @@ extension ComposeConverter {
   private enum Fate {
     case volume
     case files([MountedFile])
+    case zoneOfHost
     case leftOut(note: String)
     case refused(String)
   }
@@ -190,6 +192,9 @@ extension ComposeConverter {
     case .leftOut(let text):
       note(text, at: value)
       if !entry.isReadOnly { sourceMounts[service.name, default: []].append(entry.target) }
+    case .zoneOfHost:
+      service.binds.append("\(path):\(path):ro")
+      service.hasHostZone = true
     case .refused(let text): throw ComposeError(text, at: value.place)
     case .files(let files):
       let isLacking = keptFiles(for: path, entry.source, at: entry.target, of: service) != nil
@@ -246,9 +251,7 @@ extension ComposeConverter {
   private func fate(of path: String, _ entry: ComposeMountEntry, isNested: Bool) -> Fate {
     let (shown, target) = (host.relative(path), entry.target)
     guard entry.isOwn || !Self.belongsToSystem(path) else {
-      if path.isOne(of: "/etc/localtime /etc/timezone") {
-        return .leftOut(note: "\(path) is left out, since hosts differ in their time zones. Set TZ in environment.")
-      }
+      if ReleaseRules.zoneFiles.contains(path), path == target { return .zoneOfHost }
       return .refused(
         "\(path) belongs to the host. Remove the mount, or take over the job and set volumes { enabled = true } on the "
           + "hosts.")

@@ -7,21 +7,42 @@ extension ComposeConverter {
   static func hostName(_ name: String) -> String { name.contains(".") ? name.slug : name }
 
   /// The names under which Compose lets others find a service, its own first.
-  func names(of service: ComposeService) -> [String] {
+  private func writtenNames(of service: ComposeService) -> [(name: String, value: ComposeValue)] {
     let networks = service["networks"]?.useMembers() ?? []
     var aliases = [service["container_name"], service["hostname"]].compactMap { $0 }
     aliases += networks.flatMap { $0.value["aliases"]?.elements ?? [] }
     aliases += links[service.name] ?? []
-    let all = [(service.name, service.value)] + aliases.map { ($0.text?.fields(":").last ?? "", $0) }
+    return [(service.name, service.value)] + aliases.map { ($0.text?.fields(":").last ?? "", $0) }
+  }
+
+  /// Those under which others find it here.
+  func names(of service: ComposeService) -> [String] {
     var names = [Self.hostName(service.name)]
-    for (name, value) in all where !name.isEmpty {
-      if name.contains(".") {
-        note("A name with dots, such as \(name), is not found. Connect to \(names[0]).", at: value)
-      } else if !names.contains(where: { $0.lowercased() == name.lowercased() }) {
-        names.append(name)
-      }
+    for (name, _) in writtenNames(of: service) where !name.isEmpty && !name.contains(".") {
+      if !names.contains(where: { $0.lowercased() == name.lowercased() }) { names.append(name) }
     }
     return names
+  }
+
+  /// Refuses a name with dots that another service has in its settings, since that would look it up on the internet. A
+  /// public name that is also the service's `hostname` leads to it from there too.
+  func requireReachableNames(of service: ComposeService) throws {
+    for (name, value) in writtenNames(of: service) where name.contains(".") {
+      let own: String = Self.hostName(service.name)
+      let user: ComposeService? = services.first { other in
+        other !== service
+          && (other.map("environment").map(\.text) + (other["command"]?.texts ?? [])).contains { text in
+            text.includes(name) && text.split { !$0.isOfName && !"-.".contains($0) }.contains(name[...])
+          }
+      }
+      guard let user, value !== service["hostname"] else {
+        note("A name with dots, such as \(name), is not found. Connect to \(own).", at: value)
+        continue
+      }
+      throw ComposeError(
+        "\(user.name) would not find \(name), because a service's name has no dots here. Write \(own) there.",
+        at: value.place)
+    }
   }
 
   // MARK: The ingress

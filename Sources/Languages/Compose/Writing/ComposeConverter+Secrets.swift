@@ -7,7 +7,11 @@ extension ComposeConverter {
   func learnSecrets() throws {
     secrets.ordinaryWords.formUnion([project.name] + services.flatMap { [$0.name, $0.repository] })
     for (name, value) in project.variables.uses { secrets.learn(name, value) }
-    for service in services { for (name, text) in service.map("environment") { secrets.learn(name, text) } }
+    for (name, value) in services.flatMap({ $0["environment"]?.useMembers() ?? [] }) {
+      // A password does not become an ordinary word by also filling a variable such as `DB_NAME`.
+      let isFromPassword: Bool = value.traced.sources.contains { $0.value == value.text && secrets.isPassword($0) }
+      if !isFromPassword || !SecretNames.isIdentity(name) { secrets.learn(name, value.text ?? "") }
+    }
     secretFiles = Set(project.files.filter { !$0.isYAML }.map { host.absolute($0, from: host.directory) })
     secretFiles.insert(host.absolute(".env", from: project.root.place.base))
     for (_, declared) in project.root.peek("secrets")?.members ?? [] {

@@ -31,6 +31,11 @@ final class ComposeConverter {
   private(set) lazy var images = ComposeBuilds(
     project: project, fence: fence, host: host, services: services, secrets: secrets
   ) { [unowned self] in note($0, at: $1) }
+  /// Whether any two services share no network.
+  private(set) lazy var hasSeparateNetworks: Bool = {
+    let all: Set<Set<String>> = Set(services.map(\.networks)).subtracting([[]])
+    return all.contains { one in all.contains(where: one.isDisjoint) }
+  }()
   private var notes: ComposeNotes
   private let surveys: [ComposeSurvey]
 
@@ -77,6 +82,7 @@ final class ComposeConverter {
     for service in try startOrder() { try readMounts(of: service) }
     keepSentFiles()
     for service in services { try requireFreeTargets(of: service) }
+    for service in services { try requireReachableNames(of: service) }
     let routing = ComposeRouting(services: services, running: hosts.isEmpty ? host.running : nil)
     let hosts = hosts.isEmpty ? routing.rememberedOptions : hosts
     for (name, entry) in try routing.assign(hosts) {
@@ -135,9 +141,6 @@ final class ComposeConverter {
     for proxy in replaced {
       let reason = proxy.isProxy ? "the ingress takes its place" : "it manages containers through Docker's socket"
       note("\(proxy.name) is left out with its settings, because \(reason).", at: proxy.value)
-    }
-    if let networks = root["networks"], networks.members.count > 1 {
-      note("The networks become one. Every service of this file can connect to every other.", at: networks)
     }
     for (_, network) in root["networks"]?.useMembers() ?? [] { network["external"]?.dismiss() }
     for path in fence.unseen { note("\(path) is outside the archive, so it counts as missing.", at: root) }

@@ -236,6 +236,20 @@ final class ComposeSecrets {
     hiding(spans(ofVariable: name, value.traced, isFromEnvFile: value.isFromEnvFile), in: value.text ?? "")
   }
 
+  /// The client would fill in its own variables in an environment's value, but not in that of a secret.
+  func hiding(environmentVariable name: String, _ value: ComposeValue) -> HiddenText {
+    let text: String = value.text ?? ""
+    let hidden: HiddenText = hiding(variable: name, value)
+    guard ["NOMAD_", "attr.", "meta.", "node.", "secret."].contains(where: { text.includes("${" + $0) }) else {
+      return hidden
+    }
+    return HiddenText(
+      pieces: hidden.pieces.map { piece in
+        guard case .literal(let part) = piece else { return piece }
+        return .secret(store(part, as: name, isPassword: false))
+      })
+  }
+
   func hiding(words: [TracedText], owner: String) -> [HiddenText] {
     zip(spans(ofWords: words, owner: owner), words).map { hiding($0, in: $1.text) }
   }

@@ -38,6 +38,8 @@ final class ComposeService {
   /// The port to which the application's own web server passes requests.
   var backendPort: Int?
   var hasCanary = false
+  /// Whether it mounts the files that have its host's time zone.
+  var hasHostZone: Bool = false
   /// Whether it answers visitors, and lacks a canary only because nobody has said that it can share its volume.
   var pausesForVolume = false
   var mountedTexts: [String] = []
@@ -111,6 +113,13 @@ final class ComposeService {
     guard isDatabase, value["entrypoint"] == nil else { return false }
     guard let program = value["command"]?.texts.first?.cut(at: " ").head else { return true }
     return program.hasPrefix("-") || program.isOne(of: "postgres mysqld mariadbd mongod redis-server valkey-server")
+  }
+
+  /// The names of those that it joins; empty if it has a `network_mode`.
+  var networks: Set<String> {
+    guard value.peek("network_mode") == nil else { return [] }
+    let named: [String] = (value.peek("networks")?.members ?? []).map(\.name)
+    return named.isEmpty ? ["default"] : Set(named)
   }
 
   var isOnHost: Bool { value["network_mode"]?.text == "host" }

@@ -9,6 +9,8 @@ public struct ReleaseRules: Sendable {
   public static let retriesKey = "nomadd_retries"
   /// The key whose value `true` has a main task start again after exit code 0, without that being a failure.
   public static let repeatsKey = "nomadd_repeats"
+  /// The files of its host that such a group may mount at their own paths, read-only, to get the host's time zone.
+  public static let zoneFiles: [String] = ["/etc/localtime", "/etc/timezone"]
 
   /// The value of `retriesKey`, at least 1; nil if the group has none.
   public let retries: Int?

@@ -10,12 +10,15 @@ public struct JobAccess: Record, Hashable, Sendable {
     public var name = ""
     /// The jobs to which its port is open. The ID, or both parts, may be `*`.
     public var callers: [JobKey] = []
+    /// The values of its tags with `networkPrefix`.
+    public var networks: [String] = []
 
     public init() {}
 
     public mutating func declare(_ field: inout Fields) {
       field("Callers", &callers, .omitEmpty)
       field("Name", &name)
+      field("Networks", &networks, .omitEmpty)
     }
 
     /// Whether one of `callers` covers the job.
@@ -35,6 +38,9 @@ public struct JobAccess: Record, Hashable, Sendable {
   public static let metaKey = "nomadd_network"
   /// The start of the tag that opens a service to one caller.
   public static let tagPrefix = "nomadd.allow="
+  /// The start of the tag that puts a service into a network of its job. Two services that both have such tags reach
+  /// each other only if they share one.
+  public static let networkPrefix: String = "nomadd.network="
   /// The limit on the services of one record, and on the callers of all of them.
   public static let countMax = 1024
 
@@ -46,8 +52,12 @@ public struct JobAccess: Record, Hashable, Sendable {
     isClosed = (job[json: \.meta].object?[Self.metaKey]?.string ?? "open") != "open"
     self.privileges = privileges.map(\.rawValue).sorted()
     var callers: [String: Set<JobKey>] = [:]
+    var networks: [String: Set<String>] = [:]
     var room = Self.countMax
     for (name, block) in job.declaredServices.prefix(Self.countMax) {
+      let joined: ArraySlice<String> = block.tags.filter { $0.hasPrefix(Self.networkPrefix) }.prefix(min(room, 16))
+      room -= joined.count
+      networks[name, default: []].formUnion(joined.map { String($0.dropFirst(Self.networkPrefix.count).prefix(128)) })
       let named = block.tags.compactMap { Self.caller(inTag: $0, of: job.namespace) }.prefix(room)
       room -= named.count
       callers[name, default: []].formUnion(named)
@@ -56,6 +66,7 @@ public struct JobAccess: Record, Hashable, Sendable {
       var service = Service()
       service.name = name
       service.callers = callers[name, default: []].sorted()
+      service.networks = networks[name, default: []].sorted()
       return service
     }
   }

@@ -51,8 +51,8 @@ struct Application {
   private(set) var lostFiles: [DeployLoss] = []
   /// The mounts of a Compose file.
   private(set) var mounts: [ComposeMount] = []
-  /// See `ComposeConversion` for these two.
-  private(set) var sources: [String: String] = [:], sourceMounts: [String: [String]] = [:]
+  /// See `ComposeConversion.sources`.
+  private(set) var sources: [String: String] = [:]
   /// The texts for `volume create`, each with a name for messages.
   var volumeFiles: [(name: String, bytes: [UInt8])] = []
   /// The volume files beside a Compose file, whose settings go into those of `volumeFiles`.
@@ -177,13 +177,17 @@ struct Application {
     (notes, files, outsideFiles) = (conversion.notes, conversion.files, conversion.outsideFiles)
     (inactiveServices, secretFiles) = (conversion.inactiveServices, conversion.secretFiles)
     localImages = conversion.localImages
+    let passwords: [String] = conversion.secrets.filter(\.isPassword).map(\.value)
     builds = conversion.builds.map {
-      ImageBuild(image: $0.image, arguments: $0.arguments, environment: $0.environment, mayPull: !$0.startsFromOwnImage)
+      ImageBuild(
+        image: $0.image, arguments: $0.arguments, environment: $0.environment, mayPull: !$0.startsFromOwnImage,
+        passwords: $0.environment.isEmpty && !$0.arguments.contains("--secret")
+          ? [] : Array($0.environment.values) + passwords)
     }
     volumeFiles = conversion.volumes.map { ($0.name, Array($0.specification.utf8)) }
     (inputs.hosts, origin.hosts, mounts) = (conversion.hosts, conversion.hosts, conversion.mounts)
     origin.mounts = Set(mounts)
-    (sources, sourceMounts) = (conversion.sources, conversion.sourceMounts)
+    (sources, origin.sourceMounts) = (conversion.sources, conversion.sourceMounts)
   }
 
   /// Whether the job has the file that is spelled as this source.

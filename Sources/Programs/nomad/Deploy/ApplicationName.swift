@@ -1,3 +1,4 @@
+import Base
 import Compose
 import HTTP
 
@@ -23,7 +24,8 @@ enum ApplicationName {
       let other = try repository.isEmpty ? "" : ApplicationRecord(of: twin.id, client).inputs.repository
       guard other.isEmpty ? isAlike : other == repository else { continue }
       throw ClientError(
-        text: "this may be \(twin.id) in a folder of another name; if so, use -name \(twin.id), and for a new "
+        text:
+          "this may be the application \(twin.id.quoted) in a folder of another name; if so, use -name \(twin.id), and for a new "
           + "application -name \(name). A line 'name:' in the file settles it for every checkout")
     }
     return name

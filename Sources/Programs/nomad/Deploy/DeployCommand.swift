@@ -65,7 +65,7 @@ struct DeployCommand {
     var (application, running, client) = (reading.application, reading.running, reading.client)
     if application.isCompose {
       try requireOwnHostNames(application.job, running, client)
-      running.written = try WrittenPaths.read(for: application, running, client)
+      running.written = try WrittenPaths.read(below: application.origin.sourceMounts, running, client)
     }
     var images = try ApplicationImages(for: application, replacing: running.current, client, checkout.invocation)
     var keptFolders: [String: [String]] = [:]

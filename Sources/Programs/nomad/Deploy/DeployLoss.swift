@@ -203,10 +203,11 @@ private struct Comparison {
       let folders: [String] = running.imageVolumes(of: name).filter { path, node in
         !kept.contains { $0.path == path && homes[$0.volume, default: node] == node }
       }.map(\.path)
-      let files: [String] = (application.sourceMounts[name] ?? []).flatMap { running.written[name]?[$0] ?? [] }.map(
-        \.path
-      )
-      .filter { path in !kept.contains { (path + "/").hasPrefix($0.path + "/") } }
+      let files: [String] = (application.origin.sourceMounts[name] ?? []).flatMap { running.written[name]?[$0] ?? [] }
+        .map(
+          \.path
+        )
+        .filter { path in !kept.contains { (path + "/").hasPrefix($0.path + "/") } }
       return folders.sorted().map {
         let text = "\(name) would lose any files in \($0), which is a VOLUME of its image with no volume mounted"
         return DeployLoss(name: "\(name):\($0)", text: text)

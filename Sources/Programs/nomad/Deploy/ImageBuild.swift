@@ -12,6 +12,8 @@ struct ImageBuild {
   var environment: [String: String] = [:]
   /// False if it starts from an image of the same application, which `--pull` would look for in a registry.
   var mayPull = true
+  /// What its output must not show.
+  var passwords: [String] = []
   /// By their positions in `arguments`, the folders that have secrets which the build must not see.
   private(set) var contexts: [Int: BuildContext] = [:]
 
@@ -65,6 +67,15 @@ struct ImageBuild {
     return try work(words)
   }
 
+  private func masked(_ output: Spool) throws -> String {
+    var bytes: [UInt8] = []
+    while bytes.count < output.count { bytes += try output.chunk(at: bytes.count) }
+    let lines: [String] = passwords.flatMap { $0.split(whereSeparator: \.isNewline) }.map(String.init)
+    return lines.sorted { $0.count > $1.count }.reduce(String(decoding: bytes, as: UTF8.self)) {
+      $0.replacing($1, with: "[redacted]")
+    }
+  }
+
   /// Builds the image. Returns its digest, and what is to be pushed unless the cluster has that build. This machine may
   /// be a node, so the image gets its `names` only if it `isBase` for later builds.
   func run(as name: String, in namespace: String, isBase: Bool, known: [ImageView], _ call: Invocation) throws
@@ -84,10 +95,15 @@ struct ImageBuild {
     let words =
       [engine.program, "build", "-t", tag, "-t", lasting] + (call.flags.bool(.pull) && mayPull ? ["--pull"] : [])
     // A quiet build prints all of its output if it fails.
-    let start = call.flags.bool(.verbose) ? ["sh", "-c", "exec \"$@\" >&2", "sh"] + words : words + ["--quiet"]
-    let isBuilt = try withCopies(call) {
-      try call.capture(start + $0.dropFirst(isBase ? 1 : 1 + 2 * names.count), adding: environment).code == 0
+    let isVerbose: Bool = call.flags.bool(.verbose)
+    // A build that is given passwords prints only when it has ended, and without them.
+    let redirection: String = !passwords.isEmpty ? "2>&1" : isVerbose ? ">&2" : ""
+    let start: [String] = ["sh", "-c", "exec \"$@\" " + redirection, "sh"] + words + (isVerbose ? [] : ["--quiet"])
+    let run: CapturedRun = try withCopies(call) {
+      try call.capture(start + $0.dropFirst(isBase ? 1 : 1 + 2 * names.count), adding: environment)
     }
+    let isBuilt: Bool = run.code == 0
+    if !passwords.isEmpty, isVerbose || !isBuilt { call.console.error(try masked(run.output)) }
     // A build can fail, or be interrupted, after it has set the tag.
     defer { engine.remove(tag: tag, mayBeMissing: !isBuilt) }
     try ChildProgram.requireNoInterruption()

@@ -33,13 +33,13 @@ enum WrittenPaths {
   private static let dataFolders: Set<Substring> = ["data", "uploads", "media", "storage", "files", "instance"]
 
   /// By service and target. A target is missing if no host could tell, as for a service that does not run.
-  static func read(for application: Application, _ running: RunningApplication, _ client: APIClient) throws
+  static func read(below sourceMounts: [String: [String]], _ running: RunningApplication, _ client: APIClient) throws
     -> [String: [String: [Entry]]]
   {
     var found: [String: [String: [Entry]]] = [:]
     for group in running.current?.taskGroups ?? [] {
       let targets: [String] =
-        group.keptPaths.filter(\.isSent).map(\.path) + (application.sourceMounts[group.name] ?? [])
+        group.keptPaths.filter(\.isSent).map(\.path) + (sourceMounts[group.name] ?? [])
       let mounted: [String] =
         group.keptPaths.map(\.path) + running.mounts.filter { $0.service == group.name }.map(\.target)
       for instance in running.instances where instance.taskGroup == group.name && instance.clientStatus == "running" {
@@ -61,6 +61,26 @@ enum WrittenPaths {
     return found
   }
 
+  /// For a command that makes new containers of these services, or of all: what they would lose among their sources.
+  static func warnings(for job: JobView, services: [String] = [], _ client: APIClient) throws(ClientError) -> [String] {
+    let origin: ReleaseOrigin? = ReleaseOrigin(stored: job.definition.releaseBlock?.inputs ?? "")
+    let mounts: [String: [String]] = (origin?.sourceMounts ?? [:]).filter {
+      services.isEmpty || services.contains($0.key)
+    }
+    guard !mounts.isEmpty else { return [] }
+    let written: [String: [String: [Entry]]]
+    do { written = try read(below: mounts, RunningApplication.read(job.id, withSecrets: false, client), client) } catch
+    {
+      throw error as? ClientError ?? ClientError(text: "\(error)")
+    }
+    return mounts.sorted { $0.key < $1.key }.compactMap { service, targets in
+      let paths: [String] = targets.flatMap { written[service]?[$0] ?? [] }.map(\.path)
+      let names: String = paths.prefix(5).joined(separator: ", ").withoutControls()
+      return paths.isEmpty
+        ? nil : "\(service) loses \(names), which is in no volume yet. Run 'nomad deploy' first, which keeps it."
+    }
+  }
+
   /// By service, the value of `ComposeHost.keptFolders`. `declared` gives the `VOLUME`s of a task's image; nil if they
   /// are not known.
   static func keptFolders(of application: Application, _ running: RunningApplication, declared: (TaskView) -> [String]?)
@@ -68,14 +88,14 @@ enum WrittenPaths {
   {
     var folders: [String: [String]] = [:]
     for group in application.job.taskGroups {
-      let targets: [String] = application.sourceMounts[group.name] ?? []
+      let targets: [String] = application.origin.sourceMounts[group.name] ?? []
       let former: [String] = running.ownFolders[group.name] ?? []
       let inSources: [String] = targets.flatMap { target in
         former.filter { $0.hasPrefix(target + "/") }
           + (running.written[group.name]?[target] ?? []).compactMap { $0.keptPath(below: target) }
       }
       let ofImage: [String] =
-        group.service.flatMap(declared) ?? former + running.imageVolumes(of: group.name).map(\.path)
+        (group.service.flatMap(declared) ?? former) + running.imageVolumes(of: group.name).map(\.path)
       let all: [String] = Set(ofImage + inSources).sorted()
       if !all.isEmpty { folders[group.name] = all }
     }

@@ -267,8 +267,16 @@ struct ACLAdmitter {
       (!isNamed && !isManagement && !rule.bindType.isEmpty, "unsupported bind type: \(rule.bindType.quoted)"),
       (!mistake.isEmpty, "selector is invalid: \(mistake)"),
     ])
-    guard access.authMethods[rule.authMethod] != nil else {
+    guard let method: AuthMethod = access.authMethods[rule.authMethod] else {
       throw .invalid("ACL auth method \(rule.authMethod) not found")
+    }
+    // These sign a token for anybody's pipeline, with any audience.
+    let sources: [String] = [method.settings?.keySetURL, method.settings?.discoveryURL].compactMap { $0 }
+    let isPublic: Bool = ["https://token.actions.githubusercontent.com", "https://gitlab.com"].contains { issuer in
+      method.type == "JWT" && sources.contains { ($0 + "/").hasPrefix(issuer + "/") }
+    }
+    if isPublic, rule.selector.isEmpty {
+      throw .invalid("without a selector, this rule would admit everybody's pipelines; name your repository in one")
     }
     return rule
   }
