@@ -99,7 +99,7 @@ import Testing
   @Test func `no large type grows`() {
     let limits = [
       "AllocationMachine": 2350, "StateStore": 2352, "AgentMachine": 2340, "RaftMachine": 2100, "GossipMachine": 2000,
-      "RegionMachine": 2110, "APIRequest": 1800, "ServerCore": 1770, "RPCMachine": 1550, "AgentShell": 1510,
+      "RegionMachine": 2110, "APIRequest": 1800, "ServerCore": 1770, "RPCMachine": 1550,
     ]
     let declaration = /\b(?:struct|class|enum|extension) (\w+)/
     var sizes: [String: Int] = [:]

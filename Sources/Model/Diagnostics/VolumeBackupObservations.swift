@@ -107,12 +107,13 @@ public struct VolumeBackupObservations: Sendable {
     let verb = copy.path.isEmpty ? "may have" : "has"
     var diagnostic = Self.diagnostic(.volumeDiverged, .error, history, "Its copy on \(node.name) \(verb) newer data.")
     func text(_ time: WallTime) -> String { GoTime(unixSeconds: time.unixSeconds).text ?? "" }
+    let end: String = copy.lastWrite.map { ", and until \(text($0))," } ?? ""
     diagnostic.cause =
-      "What tasks have stored there since \(text(copy.divergedAt))\(copy.lastWrite.map { ", and until \(text($0))," } ?? "") is only in "
+      "What tasks have stored there since \(text(copy.divergedAt))\(end) is only in "
       + "\(copy.path.isEmpty ? name : copy.path). The application's current data may refer to it."
     diagnostic.remedy =
-      "'\(diagnostic.command("volume restore -name rescue", name))' makes it a volume, and without -name it replaces the "
-      + "current data. '\(diagnostic.command("volume copies -delete", name))' deletes it."
+      "'\(diagnostic.command("volume restore -name rescue", name))' makes it a volume, and without -name it "
+      + "replaces the current data. '\(diagnostic.command("volume copies -delete", name))' deletes it."
     diagnostic.nodeID = "\(node.id)"
     diagnostic.since = copy.since.unixMilliseconds
     diagnostics.append(diagnostic)

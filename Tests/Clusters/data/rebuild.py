@@ -1,6 +1,7 @@
 """An application with two volumes and its own image comes back from the repository alone: docs/guide/rebuild.md."""
 import json
 import pathlib
+import time
 
 from harness import Steps, eventually, expect, expect_in, in_turn, marks, sandbox, wait
 from harness.host import Host, prepare, sleepers
@@ -96,19 +97,19 @@ def refusals_change_nothing(site):
 
 
 @STEPS.add
-def a_rehearsal_asks_first_and_leaves_the_real_cluster_alone(site):
+def a_rehearsal_leaves_the_real_cluster_alone(site):
     before = site.files()
     site.real.run(f"iptables -t raw -I PREROUTING -s {site.spare.address} -d {site.real.address}")
-    output = site.spare.run(f"{site.rebuild} --rehearse", 1)
-    expect_in(output, "shop: would reach mail.example.com", "no job has started")
-    expect(("hush" in output, site.spare.api("/v1/nodes")), (False, []))
+    expect_in(site.spare.run(f"{site.rebuild} --rehearse"), "The cluster is back", "mailer stays stopped")
     # The slash makes it another address of the same repository.
-    expect_in(site.spare.run(f"{site.rebuild}/ --rehearse --yes --skip mailer"), "The cluster is back",
-              "broken had failed before the backup")
+    expect_in(site.spare.run(f"{site.rebuild}/ --rehearse --yes"), "The cluster is back")
     expect_answers(site.spare)
+    fetch = "nomad alloc exec -job shop timeout 3 wget -qO- http://{}:8080/db/a"
+    expect("two" in site.spare.attempt(fetch.format(site.real.address))[1], False)
     expect(sleepers(99951), site.mailer)
     expect(site.files(), before)
     expect(site.real.run("iptables -t raw -vnxL PREROUTING 1").split()[0], "0")
+    expect_in(site.real.run(fetch.format(site.spare.address)), "two")
     site.spare.kill()
 
 
@@ -166,3 +167,22 @@ def surviving_clients_are_awaited(site):
 def test_rebuild(options):
     prepare(options.bin)
     in_turn(STEPS, Site())
+
+
+@marks.root
+@marks.lasts(5)
+def test_backups_resume_after_a_rebuild_but_not_in_a_rehearsal(options):
+    prepare(options.bin)
+    real, spare, new = Host("real"), Host("spare"), Host("new")
+    repository = pathlib.Path(sandbox.HOME, "repository")
+    real.run("nomadd init --client")
+    real.await_cluster([real], [real])
+    real.run(f"RESTIC_PASSWORD=horse nomad volume backup enable -interval 1m {repository}")
+    real.kill()
+    silent_since = time.monotonic()
+    spare.run(f"RESTIC_PASSWORD=horse nomadd rebuild --rehearse {repository}")
+    # Three backups have to be missed.
+    while time.monotonic() < silent_since + 190:
+        expect_in(spare.run("sleep 10; nomad volume backup now state", 1), "only reads")
+    new.run(f"RESTIC_PASSWORD=horse nomadd rebuild {repository}")
+    eventually(lambda: new.run("nomad volume backup now state"), 90, 2)

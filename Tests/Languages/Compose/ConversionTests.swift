@@ -159,9 +159,14 @@ struct Converted {
     #expect(converted.text.contains("a $${PW-}"))
   }
 
+  @Test func `the host's time zone is mounted in its own place only`() throws {
+    #expect(try Converted(service: "volumes: ['/etc/localtime:/etc/localtime:ro']").text.contains("/etc/localtime"))
+    #expect(throws: ComposeError.self) { try Converted(service: "volumes: ['/etc/localtime:/a']") }
+  }
+
   @Test(arguments: [
     ("cpu_shares: 2", "cpu_shares is left out"), ("deploy: {mode: global}", "deploy.mode is left out"),
-    ("cap_add: [SYS_NICE]", "SYS_NICE is left out"), ("volumes: ['/etc/localtime:/a']", "/etc/localtime is left out"),
+    ("cap_add: [SYS_NICE]", "SYS_NICE is left out"),
     ("ports: ['127.0.0.1:80:80']", "The port on 127.0.0.1"), ("ports: ['[::1]:80:80']", "The port on [::1]"),
     ("ports: ['10.0.0.1:80:80']", "The port on 10.0.0.1"),
   ])

@@ -74,10 +74,11 @@ import Testing
 
 @Suite struct ComposeBuildTests {
   @Test(arguments: ["PATH", "LD_PRELOAD", "DOCKER_HOST", "HTTPS_PROXY", "SSH_ASKPASS", "BUILDX_TOKEN", "a b_KEY"])
-  func `a build argument that could steer a program stays out of the environment`(name: String) throws {
-    let result = try Converted("services: {a: {build: {args: {\(name): $A_KEY}}}}", [".env": "A_KEY=b"]).result
-    #expect(result.builds[0].environment.isEmpty && result.builds[0].arguments.contains("\(name)=b"))
-    #expect(result.notes.contains { $0.contains("list of processes shows \(name)") })
+  func `a secret build argument that could steer a program is refused`(name: String) {
+    let error = #expect(throws: ComposeError.self) {
+      try Converted("services: {a: {build: {args: {\(name): $A_KEY}}}}", [".env": "A_KEY=b"])
+    }
+    #expect(error?.description.contains("list of processes would show \(name)") == true)
   }
 
   @Test func `a build gets its secrets and contexts`() throws {

@@ -266,8 +266,8 @@ import Workload
     ("hcl2", "a = 1", #""Meta":{"nomadd_network":"closed"},"#, "nomad job run -var-file FILE shop.nomad.hcl"),
     ("hcl2", "# commit 1a2b\n", "", "nomad deploy"),
     ("hcl2", "# commit 1a2b\na = 1", "", "nomad deploy -var-file FILE"),
-    ("json", "# commit 1a2b\n", "", "nomad deploy -name=shop"),
-    ("json", "", #""Meta":{"nomadd_network":"closed"},"#, "nomad deploy -name=shop"),
+    ("hcl2", "", #""Release":{},"#, "nomad deploy"),
+    ("json", "", #""Release":{"Compose":true},"#, "nomad deploy -name=shop"),
   ])
   func `a job is released again in the way it came`(format: String, variables: String, meta: String, line: String)
     throws
@@ -285,9 +285,9 @@ import Workload
   func `a killed worker is shown, with the setting of the user's own file`(format: String, remedy: String) throws {
     var scene = scene
     var source = JobSource()
-    (source.format, source.variables) = (format, "# commit 1a2b\n")
+    (source.format, source.variables) = (format, "")
     scene.source = source
-    try scene.job("shop")
+    try scene.job("shop", #""Release":{"Compose":\#(format == "json")},"#)
     var kill = TaskEvent.started(20)
     (kill.type, kill.details) = (TaskEventType.driver, ["oom_killed": "true"])
     scene.allocation(.running, [.started(200), kill])
@@ -299,9 +299,9 @@ import Workload
   func `the remedy for a Compose service names keys of its file`(code: Int, key: String) throws {
     var scene = scene
     var source = JobSource()
-    (source.format, source.variables) = ("json", "# commit 1a2b\n")
+    (source.format, source.variables) = ("json", "")
     scene.source = source
-    try scene.job("shop")
+    try scene.job("shop", #""Release":{"Compose":true},"#)
     scene.allocation(.running, restarts: 1, [.started(9), .exited(8, code), .restarting(8), .started(1)])
     #expect(scene.diagnostic.remedy.contains(key) && scene.diagnostic.remedy.contains("in the Compose file"))
   }

@@ -32,7 +32,7 @@ import Workload
     #expect(
       said.reversed() == [
         "api | was released", "api | was scaled from 1 to 3", "api | was released | Changed: build and meta.",
-        "api | was reverted to version 1 | Changed: build and meta.", "api | was stopped", "api | was started again",
+        "api | was reverted to version 0 | Changed: build and meta.", "api | was stopped", "api | was started again",
       ])
     #expect(scan.entries.map(\.commit) == ["", "", "", "0123abcd", "", ""])
   }

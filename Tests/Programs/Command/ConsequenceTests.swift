@@ -115,10 +115,10 @@ import Testing
   @Test func `deleting a volume names the jobs that need it`() {
     agent.answers["/v1/volume/host/\(Self.volume)"] = pgdata
     #expect(agent.run("volume delete -type host \(Self.volume)", typed: "") == 1)
-    #expect(agent.errors.contains("The data of pgdata is deleted on cedar."))
+    #expect(agent.errors.contains("The data of pgdata is kept for a week, and then deleted on cedar."))
     agent.answers[Self.users] = [["ID": "backup"], ["ID": "db"]]
     #expect(agent.run("volume delete -type host \(Self.volume)", typed: "") == 1 && agent.writes.isEmpty)
-    #expect(agent.errors.contains("the jobs backup and db. Its data is deleted on cedar."))
+    #expect(agent.errors.contains("the jobs backup and db. Its data is kept for a week, and then deleted on cedar."))
     #expect(agent.run("volume delete -type host \(Self.volume)", typed: "y") == 0 && agent.writes.count == 1)
   }
 

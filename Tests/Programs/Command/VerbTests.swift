@@ -241,7 +241,7 @@ import Testing
   /// Makes `shop` a Compose application whose `web` fails its check, and whose `db` has lost its only instance.
   private func breakShop() {
     agent.answers["/v1/job/shop"] = [
-      "ID": "shop", "Namespace": "default", "Version": 4, "Meta": ["nomadd_network": "closed"],
+      "ID": "shop", "Namespace": "default", "Version": 4, "Release": ["Compose": true],
       "TaskGroups": [["Name": "web", "Count": 1], ["Name": "db", "Count": 1], ["Name": "cron", "Count": 0]],
     ]
     agent.answers["/v1/job/shop/allocations?all=false"] = [

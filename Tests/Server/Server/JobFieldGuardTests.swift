@@ -155,6 +155,7 @@ enum FieldGuard: CaseIterable {
       JobUIConfig Description
       JobUILink Label Url
       JobVersionTag Name Description
+      JobRelease Commit Inputs Kind
       MultiregionStrategy OnFailure
       UpdateStrategy HealthCheck
       MigrateStrategy HealthCheck

@@ -79,11 +79,11 @@ import Workload
       observed.add(copy, of: history, on: node)
       return observed.diagnostics.map(\.summary)
     }
-    #expect(summaries(listing: []).isEmpty && summaries(listing: [1]).first?.contains("may have been") == true)
+    #expect(summaries(listing: []).isEmpty && summaries(listing: [1]).first?.contains("may have newer data") == true)
     node.status = Node.down
-    #expect(summaries(listing: []).first?.contains("must stay off") == true)
+    #expect(summaries(listing: []).first?.contains("may still serve") == true)
     copy.path = "/v/\(history.id).former-2"
-    #expect(summaries(listing: [1]).isEmpty && summaries(listing: [1, 2]).first?.contains("was written") == true)
+    #expect(summaries(listing: [1]).isEmpty && summaries(listing: [1, 2]).first?.contains("has newer data") == true)
   }
 
   @Test func `a late backup, a failed one and a lost node are reported`() {

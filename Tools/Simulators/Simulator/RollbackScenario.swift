@@ -35,7 +35,7 @@ public final class RollbackScenario: Scenario, TaskObserver {
     // The tasks have a host of their own, so that a dead leader takes none along.
     servers = (0..<3).map { number in
       var plan: AgentPlan = ReleaseScenario.plan(ofHost: number, servers: 3, plantedBug)
-      plan.client = nil
+      plan.client?.driver = "raw_exec"
       return simulation.add(plan)
     }
     var plan: AgentPlan = ReleaseScenario.plan(ofHost: 3, servers: 3, plantedBug)

@@ -13,7 +13,7 @@ extension APIRequest {
     Route(.write, "/v1/volume/host/register", .rpc(.hostVolumeRegister, setVolume), "Registers a directory."),
     Route(refusing: "/v1/volume/host/", with: .notFound),
     Route(.get, "/v1/volume/host/:id", .rpc(.hostVolumeGet, hostVolume), "Shows one.", wrongMethodFailure: .notFound),
-    Route(.delete, "/v1/volume/host/:id", .rpc(.hostVolumeDelete, deleteVolume), "Deletes it with its data."),
+    Route(.delete, "/v1/volume/host/:id", .rpc(.hostVolumeDelete, deleteVolume), "Deletes it. `erase` skips the week."),
     Route(
       .any, "/v1/volumes/claims", .rpc(.volumeClaimList, volumeClaims), "Lists task groups' claims on sticky volumes."),
     Route(.delete, "/v1/volumes/claim/:id", .rpc(.volumeClaimDelete, deleteClaim), "Deletes a claim."),

@@ -38,7 +38,7 @@ extension AllocationMachine {
     if context.isIdentityUnconfirmed { return .unconfirmedIdentity }
     guard recovery == .afterReboot else { return nil }
     if job.type.runsToCompletion || allocation.isStep { return .unconfirmedWork }
-    return writesToDynamicVolume(on: context.host) ? .unconfirmedVolume : nil
+    return context.host.hasDynamicVolume(writtenBy: group, index: allocation.index ?? 0) ? .unconfirmedVolume : nil
   }
 
   /// Updates what follows from the host and the time.
@@ -262,7 +262,7 @@ extension AllocationMachine {
     do throws(TaskFailure) {
       if let failure = network.failure ?? services.failure ?? tasks[index].missingSecret { throw failure }
       var task: TaskSpecification = try specification(of: tasks[index], context.host, meter)
-      task.service = serviceInstance(of: tasks[index].task, after: context.predecessors)
+      task.service = ServiceInstance(tasks[index].task, of: self, after: context.predecessors)
       out.append(.start(task))
     } catch {
       handle(.failed(error), of: name, at: now, &effects)
@@ -308,7 +308,7 @@ extension AllocationMachine {
       rendered: run.rendered, written: run.written)
     result.run = run.state.restarts
     result.runsOnce = !run.repeats(in: job.type) || allocation.isStep
-    result.service = serviceInstance(of: run.task)
+    result.service = ServiceInstance(run.task, of: self)
     result.wantsAddress = services.defined.contains { $0.owner.task == run.task.name }
     return result
   }

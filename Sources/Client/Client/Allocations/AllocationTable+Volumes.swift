@@ -41,14 +41,6 @@ extension AllocationMachine {
     }
   }
 
-  /// Only such a volume can be restored on another host.
-  func writesToDynamicVolume(on host: TaskHost) -> Bool {
-    group.volumes.values.contains { request in
-      let name: String = request.sourceName(forIndex: allocation.index ?? 0)
-      return request.type != "csi" && !request.isReadOnly && host.volumes.contains { $0.name == name && !$0.id.isEmpty }
-    }
-  }
-
   fileprivate var isStopping: Bool { mustStop || ending != nil }
 
   /// Whether a task's `config` has mounts. Only its driver knows their sources, so they are taken to be shared with the
@@ -66,6 +58,16 @@ extension AllocationMachine {
       let volume = host.volumes.first { $0.name == name }
       guard request.type != "csi", !request.isReadOnly, volume?.isReadOnly != true else { return nil }
       return (volume?.path.canonicalPath ?? name, request.accessMode == "single-node-multi-writer")
+    }
+  }
+}
+
+extension TaskHost {
+  /// Only such a volume can be restored on another host.
+  func hasDynamicVolume(writtenBy group: JobGroup, index: Int) -> Bool {
+    group.volumes.values.contains { request in
+      let name: String = request.sourceName(forIndex: index)
+      return request.type != "csi" && !request.isReadOnly && volumes.contains { $0.name == name && !$0.id.isEmpty }
     }
   }
 }

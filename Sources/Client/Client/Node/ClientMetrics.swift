@@ -75,8 +75,8 @@ public final class ClientMetrics {
     let unhealthy = machines.count { $0.failingChecks.first?.kind == .unhealthy }
     metrics.gauge("nomad.client.allocations.unhealthy", unhealthy, labels)
     for machine in machines {
-      machine.reportTasks(withTaskResources, into: &metrics)
-      machine.reportChecks(into: &metrics)
+      metrics.addTasks(of: machine, withTaskResources)
+      metrics.addChecks(of: machine)
     }
   }
 
@@ -99,30 +99,33 @@ extension AllocationMachine {
       ("alloc_id", id.description), ("task", run.task.name), ("task_group", group.name),
     ]
   }
+}
 
+extension Metrics {
   /// Metrics may be read without a token, so they name neither the checks nor their problems.
-  fileprivate func reportChecks(into metrics: inout Metrics) {
-    let unhealthy = failingChecks.count { $0.kind == .unhealthy }
-    guard unhealthy > 0 || !services.checks.isEmpty else { return }
+  fileprivate mutating func addChecks(of machine: AllocationMachine) {
+    let unhealthy = machine.failingChecks.count { $0.kind == .unhealthy }
+    guard unhealthy > 0 || !machine.services.checks.isEmpty else { return }
+    let job = machine.job
     let labels = Metrics.labels(job: job.name, namespace: job.key.namespace, parent: job.parentID)
-    metrics.gauge(
+    gauge(
       "nomad.client.allocs.unhealthy_services", unhealthy,
-      labels + [("alloc_id", id.description), ("task_group", group.name)])
+      labels + [("alloc_id", machine.id.description), ("task_group", machine.group.name)])
   }
 
-  fileprivate func reportTasks(_ withResources: Bool, into metrics: inout Metrics) {
-    let resources = withResources ? allocation.resources() : nil
-    for run in tasks {
-      let labels = labels(of: run)
+  fileprivate mutating func addTasks(of machine: AllocationMachine, _ withResources: Bool) {
+    let resources = withResources ? machine.allocation.resources() : nil
+    for run in machine.tasks {
+      let labels = machine.labels(of: run)
       let counts: KeyValuePairs<String, UInt64> = [
         "running": run.counts.starts, "restart": run.state.restarts, "oom_killed": run.counts.outOfMemory,
         "failed": run.hasFailed ? 1 : 0, "complete": run.isDead && !run.hasFailed ? 1 : 0,
       ]
-      for (name, count) in counts { metrics.counter("nomad.client.allocs." + name, total: Double(count), labels) }
+      for (name, count) in counts { counter("nomad.client.allocs." + name, total: Double(count), labels) }
       guard run.phase == .running, let own = resources?.tasks[run.task.name] else { continue }
-      metrics.gauge("nomad.client.allocs.cpu.allocated", own.cpu, labels)
-      metrics.gauge("nomad.client.allocs.memory.allocated", Double(own.memoryMB) * 1_048_576, labels)
-      metrics.gauge("nomad.client.allocs.memory.max_allocated", own.memoryLimitMB * 1_048_576, labels)
+      gauge("nomad.client.allocs.cpu.allocated", own.cpu, labels)
+      gauge("nomad.client.allocs.memory.allocated", Double(own.memoryMB) * 1_048_576, labels)
+      gauge("nomad.client.allocs.memory.max_allocated", own.memoryLimitMB * 1_048_576, labels)
     }
   }
 }

@@ -47,21 +47,22 @@ extension AllocationTable {
   }
 }
 
-extension AllocationMachine {
+extension ServiceInstance {
   /// Nil unless the task is the container of a Compose service.
-  func serviceInstance(of task: JobTask, after predecessors: [Allocation] = []) -> ServiceInstance? {
-    guard group.releaseRules != nil || !task.keptPaths.isEmpty, task.lifecycle == nil else { return nil }
-    var instance: ServiceInstance = ServiceInstance(job: job.key, group: group.name, index: allocation.index ?? 0)
-    instance.predecessors = predecessors.map { other in
+  init?(_ task: JobTask, of machine: AllocationMachine, after earlier: [Allocation] = []) {
+    guard machine.group.releaseRules != nil || !task.keptPaths.isEmpty, task.lifecycle == nil else { return nil }
+    self.init(job: machine.job.key, group: machine.group.name, index: machine.allocation.index ?? 0)
+    predecessors = earlier.map { other in
       let former: JobTask? = other.group?.tasks.first { $0.name == task.name }
       let same = task.templates.filter { own in
         former?.templates.contains { $0.destination == own.destination && $0.data == own.data } == true
       }
-      return ServiceInstance.Predecessor(id: other.id, sameTemplates: Set(same.map { $0.destination }))
+      return Predecessor(id: other.id, sameTemplates: Set(same.map { $0.destination }))
     }
-    return instance
   }
+}
 
+extension AllocationMachine {
   /// Whether this is an instance of a Compose service whose release has accepted it, and that nothing but a person is
   /// meant to end. It restarts in its container for ever, because another allocation would lack the container's files.
   var staysInPlace: Bool {

@@ -41,7 +41,7 @@ public struct TaskCopy: Hashable, Sendable {
     guard task.plugin == nil else { throw refusal("it is a CSI plugin; leave out -new") }
     guard task.devices.isEmpty else { throw refusal("its device serves one task at a time; leave out -new") }
     task.copy = self
-    task.service = machine.serviceInstance(of: run.task)
+    task.service = ServiceInstance(run.task, of: machine)
     // In the group's network, the group's ports and services would lead to the copy.
     task.network = nil
     task.connect = nil

@@ -184,7 +184,7 @@ final class DockerTask: DriverTask {
     case .prepare: do throws(TaskFailure) { try prepare() } catch { machine.handleFailure(error) }
     case .sendRequest(let call): sendRequest(call)
     case .probe(let probe):
-      look(probe) { [self] answer in
+      probes.look(probe) { [self] answer in
         if case .failure(let failure) = answer, failure.isUnanswered { onEngineUnreachable() }
         step { $0.handle(answer, at: now) }
       }
@@ -362,54 +362,11 @@ final class DockerTask: DriverTask {
     }
   }
 
-  private typealias ProbeCompletion = (Result<StartChecks.Finding, HTTPRequestFailure>) -> Void
-
-  private func look(_ probe: StartChecks.Probe, completion: @escaping ProbeCompletion) {
-    switch probe {
-    case .describe(let path):
-      engine.sendRequest("GET", path) { completion($0.map { .description(EndpointRequest.json($0.body) ?? .null) }) }
-    case .directory(let path):
-      let target = "/containers/\(machine.container)/archive?path=\(path.percentEncoded())"
-      let request = engine.sendRequest("HEAD", target) { result in
-        if case .success(let response) = result, response.status >= 500 {
-          return completion(
-            .failure(HTTPRequestFailure(status: response.status, text: "cannot inspect \(path.quoted)")))
-        }
-        completion(result.map(PodmanAdditions.finding(ofDirectoryIn:)))
-      }
-      request.acceptsAnyStatus = true
-    case .rootFileSystem: lookAtRootFileSystem(completion)
-    case .freePorts:
-      loop.submitWork(in: .disk) { [trustedPorts, ports = prepared?.request.mappedPorts ?? []] () -> TaskFailure? in
-        do throws(TaskFailure) { try PortHolder.requireFree(ports, everywhere: false, trusted: trustedPorts) } catch {
-          return error
-        }
-        return nil
-      } completion: { refusal in
-        completion(.success(refusal.map { .refusal($0) } ?? .clear))
-      }
-    }
-  }
-
-  /// Has Podman mount the container's files for `ContainerRoot`.
-  private func lookAtRootFileSystem(_ completion: @escaping ProbeCompletion) {
-    let name = machine.container
-    engine.sendRequest("POST", PodmanAdditions.path(ofContainer: name, action: "mount")) { [self] result in
-      guard machine.isChecking else { return }
-      let path: String
-      switch result {
-      case .failure(let failure): return completion(.failure(failure))
-      case .success(let response): path = String(decoding: response.body.prefix { $0 != 0x0A }, as: UTF8.self)
-      }
-      loop.submitWork(in: .disk) {
-        ContainerRoot.irregularity(at: path)
-      } completion: { [self] irregularity in
-        engine.sendRequest("POST", PodmanAdditions.path(ofContainer: name, action: "unmount")) { result in
-          if let irregularity { return completion(.success(.refusal(PodmanAdditions.refusal(irregularity)))) }
-          completion(result.map { _ in .clear })
-        }
-      }
-    }
+  private var probes: ContainerProbes {
+    ContainerProbes(
+      container: machine.container, ports: prepared?.request.mappedPorts ?? [], trustedPorts: trustedPorts,
+      engine: engine, loop: loop
+    ) { [self] in machine.isChecking }
   }
 
   /// Creates the volumes in turn. The engine leaves an existing volume unchanged.

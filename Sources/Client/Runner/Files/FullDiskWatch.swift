@@ -177,8 +177,8 @@ public final class FullDiskWatch {
     return root[3].split(separator: ",").first { $0.hasPrefix("upperdir=/") }.map { String($0.dropFirst(9)) }
   }
 
-  /// The size of the files that are younger than this. A database changes its large files all the time, so the time of a
-  /// change would blame it.
+  /// The size of the files that are younger than this. A database changes its large files all the time, so the time of
+  /// a change would blame it.
   private static func megabytes(madeIn path: String, since time: WallTime) -> Int {
     let words: [String] = ["find", path, "-xdev", "-type", "f", "-size", "+1M", "-newerct", "@\(time.unixSeconds - 1)"]
     let call: ProgramCall = ProgramCall(words + ["-exec", "stat", "--format=%W %b", "{}", "+"], within: .seconds(20))

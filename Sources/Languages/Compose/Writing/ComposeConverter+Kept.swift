@@ -4,26 +4,6 @@ import Workload
 /// What Compose keeps outside named volumes: a volume without a name, an image's `VOLUME`, and what a service writes to
 /// the files that travel with the job. Each becomes a `KeptPath`.
 extension ComposeConverter {
-  /// By their manuals, the programs that own these folders only read them.
-  private static let configurationFolders: [String] = """
-    /etc/nginx /usr/share/nginx /etc/caddy /etc/traefik /etc/apache2 /usr/local/apache2/conf /usr/local/etc/haproxy \
-    /etc/haproxy /etc/varnish /etc/envoy /usr/local/etc/php /usr/local/etc/php-fpm.d /etc/php /etc/postgresql \
-    /etc/mysql /etc/my.cnf /etc/my.cnf.d /etc/rabbitmq /etc/prometheus /etc/alertmanager /etc/grafana /etc/loki \
-    /etc/promtail /etc/supervisor /etc/ssl /docker-entrypoint.d /docker-entrypoint-initdb.d
-    """.fields(" ")
-
-  /// Whether a service may leave anything in these files that a new container would miss.
-  static func mayBeWritten(_ files: [MountedFile], at target: String) -> Bool {
-    let areScripts: Bool = files.allSatisfy { $0.isExecutable || $0.path?.hasSuffix(".sh") == true }
-    return !areScripts && !configurationFolders.contains(where: target.isWithin)
-  }
-
-  /// Whether a single file is a program's store. The checkout then gives only its first content.
-  static func seemsDatabase(_ path: String) -> Bool {
-    path.lastComponent.nameParts.contains { $0.isOne(of: "db db3 sqlite sqlite3 database data duckdb rdb aof state") }
-      && !path.hasSuffix(".sql") && !path.hasSuffix(".yml") && !path.hasSuffix(".yaml") && !path.hasSuffix(".php")
-  }
-
   /// Keeps a folder for each replica, as Docker keeps a volume without a name.
   func keepFolder(_ path: String, of service: ComposeService) {
     guard !KeptPath.isThrowAway(path), !service.kept.contains(where: { $0.path == path }) else { return }
@@ -64,5 +44,27 @@ extension ComposeConverter {
     let label: String = labels[source] ?? former ?? wanted.unlike(takenLabels)
     labels[source] = label
     return volume(of: source, labelled: label, for: service)
+  }
+}
+
+extension MountedFile {
+  /// By their manuals, the programs that own these folders only read them.
+  private static let configurationFolders: [String] = """
+    /etc/nginx /usr/share/nginx /etc/caddy /etc/traefik /etc/apache2 /usr/local/apache2/conf /usr/local/etc/haproxy \
+    /etc/haproxy /etc/varnish /etc/envoy /usr/local/etc/php /usr/local/etc/php-fpm.d /etc/php /etc/postgresql \
+    /etc/mysql /etc/my.cnf /etc/my.cnf.d /etc/rabbitmq /etc/prometheus /etc/alertmanager /etc/grafana /etc/loki \
+    /etc/promtail /etc/supervisor /etc/ssl /docker-entrypoint.d /docker-entrypoint-initdb.d
+    """.fields(" ")
+
+  /// Whether a service may leave anything in these files that a new container would miss.
+  static func mayBeWritten(_ files: [MountedFile], at target: String) -> Bool {
+    let areScripts: Bool = files.allSatisfy { $0.isExecutable || $0.path?.hasSuffix(".sh") == true }
+    return !areScripts && !configurationFolders.contains(where: target.isWithin)
+  }
+
+  /// Whether a single file is a program's store. The checkout then gives only its first content.
+  static func seemsDatabase(_ path: String) -> Bool {
+    path.lastComponent.nameParts.contains { $0.isOne(of: "db db3 sqlite sqlite3 database data duckdb rdb aof state") }
+      && !path.hasSuffix(".sql") && !path.hasSuffix(".yml") && !path.hasSuffix(".yaml") && !path.hasSuffix(".php")
   }
 }

@@ -203,9 +203,9 @@ extension ComposeConverter {
         note("\(host.relative(path)) is not here, so that of the running version is used.", at: value)
       }
       if !isLacking, !isMissing(path) { try (value["source"] ?? value).requireLocalChoice(of: "a file") }
-      let mayBeWritten: Bool = !entry.isReadOnly && Self.mayBeWritten(files, at: entry.target)
+      let mayBeWritten: Bool = !entry.isReadOnly && MountedFile.mayBeWritten(files, at: entry.target)
       service.sentMounts.append((entry.source, entry.target, mayBeWritten))
-      if mayBeWritten, !Self.seemsDatabase(path) {
+      if mayBeWritten, !MountedFile.seemsDatabase(path) {
         note(
           "\(service.name) may write to \(shown), so that is kept in a volume, on one host. If it only reads, add :ro.",
           at: value)
@@ -262,7 +262,9 @@ extension ComposeConverter {
     }
     if let kept = keptFiles(for: path, entry.source, at: target, of: entry.service) { return .files(kept) }
     let found = host.entry(path)
-    if case .file = found, !entry.isReadOnly, Self.seemsDatabase(path) { return .files(firstContent(of: path, entry)) }
+    if case .file = found, !entry.isReadOnly, MountedFile.seemsDatabase(path) {
+      return .files(firstContent(of: path, entry))
+    }
     let isData = Self.seemsData(path, at: target) && (!entry.isReadOnly || found == .missing || isNested)
     let isFolder = if case .folder = found { true } else { false }
     if !isFolder || (entry.isOwn && !isData), let files = files(at: path), !files.isEmpty {

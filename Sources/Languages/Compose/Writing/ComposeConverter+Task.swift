@@ -86,7 +86,7 @@ extension ComposeConverter {
       $0.set("memory", reserved)
       // The folder has 1 MB by default, and a file is written beside its former text.
       $0.set("secrets", service.secretFileBytes > 256 << 10 ? 2 + service.secretFileBytes >> 19 : nil)
-      try writeDevices(of: service, to: &$0)
+      try service.writeDevices(to: &$0, among: services, note: note)
     }
   }
 

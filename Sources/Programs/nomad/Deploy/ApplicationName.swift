@@ -25,8 +25,8 @@ enum ApplicationName {
       guard other.isEmpty ? isAlike : other == repository else { continue }
       throw ClientError(
         text:
-          "this may be the application \(twin.id.quoted) in a folder of another name; if so, use -name \(twin.id), and for a new "
-          + "application -name \(name). A line 'name:' in the file settles it for every checkout")
+          "this may be the application \(twin.id.quoted) in a folder of another name; if so, use -name \(twin.id), "
+          + "and for a new application -name \(name). A line 'name:' in the file settles it for every checkout")
     }
     return name
   }

@@ -10,8 +10,8 @@ enum JobRemoveCommand {
     Subcommand(
       words: ["job", "remove"], synopsis: "Remove an application, and ask about its data", usage: "[options] <job>",
       help: "Stops and purges a job. Its volumes and secrets are deleted only if you answer the question "
-        + "with the job's name. For a week, 'nomad volume restore' brings the volumes back. Volumes of other jobs stay. "
-        + "Not in HashiCorp's Nomad CLI.",
+        + "with the job's name. For a week, 'nomad volume restore' brings the volumes back. "
+        + "Volumes of other jobs stay. Not in HashiCorp's Nomad CLI.",
       options: [
         Option(.yes, help: "Do not ask, and delete the volumes and secrets too."),
         Option(.erase, help: "Erase the volumes and their former copies at once."),

@@ -4,8 +4,8 @@ import HTTP
 
 /// What a version of a job was made from, as far as the job itself does not say it.
 ///
-/// It is the `Inputs` of the version's `Release`. There it changes no task, as a key of `meta` would, and the servers copy
-/// it in a revert, a scaling and a restart.
+/// It is the `Inputs` of the version's `Release`. There it changes no task, as a key of `meta` would, and the servers
+/// copy it in a revert, a scaling and a restart.
 struct ReleaseOrigin: Equatable {
   /// The values of `-host`.
   var hosts: [String] = []

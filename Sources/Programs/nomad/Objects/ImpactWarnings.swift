@@ -230,7 +230,7 @@ struct ImpactWarnings {
       "ParentID == \"\" and (any TaskGroups as g { any g.Volumes as _, v { v.Source == \(source.filterLiteral) } })"
     let jobs = try client.list("/v1/jobs", [("filter", filter)], of: JobView.self).map { $0.id }
     let isSetAside: Bool = volume.pluginID == "mkdir" && !call.flags.bool(.erase)
-    let fate: String = isSetAside ? "deleted in a week" : "deleted"
+    let fate: String = isSetAside ? "kept for a week, and then deleted" : "deleted"
     // A volume without a plugin is a registered directory, whose data is not deleted.
     guard !jobs.isEmpty else {
       return volume.pluginID.isEmpty ? [] : ["The data of \(name) is \(fate) on \(nodeName(of: volume))."]

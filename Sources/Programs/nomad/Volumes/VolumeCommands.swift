@@ -134,7 +134,7 @@ enum VolumeCommands {
       guard
         kind == .csi
           || ImpactWarnings(client, call).confirmUnlessScripted({ check throws(ClientError) in
-            let copies: [String] = try HeldCopy.phrases(ofVolumes: [id], client)
+            let copies: [String] = try HeldCopy.phrases(ofVolumes: [id], check.client)
             return try check.warningsForDeleting(volume: id) + copies.map { "It takes \($0) along." }
           })
       else { return 1 }
@@ -151,7 +151,7 @@ enum VolumeCommands {
       }
       call.console.print("Successfully deleted volume \(id.goQuoted)!")
       if kind == .host, !call.flags.bool(.erase) {
-        VolumeChanges(client: client, call: call).offerUndo(ofDeleting: [id])
+        VolumeChanges(client: ImpactWarnings(client, call).client, call: call).offerUndo(ofDeleting: [id])
       }
       return 0
     } catch {

@@ -129,7 +129,7 @@ def rehearsal(site):
     site.nomad("volume backup now state")
     before, spare = files(), Host("spare")
     (spare.root / "backup-password").write_text(PASSWORD)
-    site.follow("rebuild.md", "spare# ", {"--rehearse": "--rehearse --yes"}, spare)
+    site.follow("rebuild.md", "spare# ", host=spare)
     expect(listing(spare.data / "host_volumes" / site.directory("db").name), site.content)
     expect(sleepers(99952), mailers)
     eventually(lambda: expect_in(spare.run("nomad status"), "only reads", "nomad volume backup take-over"), 90, 1)

@@ -55,6 +55,30 @@ def bytes_arrive_unchanged(host):
 
 
 @STEPS.add
+def only_a_common_network_connects(host):
+    def service(name, networks):
+        serve = "command: httpd -fp 80 -h /etc, stop_signal: SIGKILL, restart: always"
+        return f'  {name}: {{image: "busybox:1", {serve}, networks: {networks}}}\n'
+
+    app = Folder(host, "nets", service("proxy", "[front]") + service("web", "[front, back]")
+                 + service("store", "[back]"), "networks: {front: {}, back: {}}")
+    app.run("nomad deploy")
+    fetch = "nomad exec nets {} timeout 3 wget -qO- http://{}/hosts"
+    for pair in (("proxy", "web"), ("web", "store"), ("store", "web")):
+        eventually(lambda: app.run(fetch.format(*pair)))
+    app.run("! " + fetch.format("proxy", "store"))
+
+
+@STEPS.add
+def a_build_does_not_print_a_secret(host):
+    app = Folder(host, "loud", f"  web: {{build: {{context: ., args: [API_TOKEN]}}, {IDLE}}}", files={
+        "Dockerfile": "FROM busybox:1\nARG API_TOKEN\nRUN echo got $API_TOKEN; exit 1\n",
+        ".env": "API_TOKEN=hunter2-build\n"})
+    output = app.run("nomad deploy", 1)
+    expect(("got [redacted]" in output, "hunter2" in output), (True, False))
+
+
+@STEPS.add
 def a_large_file_with_a_password_is_edited_and_rolled_back(host):
     def dump(number):
         return f"CREATE USER a PASSWORD 'hunter2-db';\n{'-- {{ filler }}' * 50000}\n-- {number} [hunter2-db]\n"

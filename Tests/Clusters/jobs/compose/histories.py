@@ -79,7 +79,8 @@ services:
         found = set()
         for service, places in self.places.items():
             script = f"grep -H . {' '.join(places)} /declared/seed /edition || true; echo setting $SETTING"
-            found |= {f"{service} {line}" for line in eventually(lambda: self.inside(service, script), 120).splitlines()}
+            lines = eventually(lambda: self.inside(service, script), 120).splitlines()
+            found |= {f"{service} {line}" for line in lines}
         return found
 
     def crash(self):
@@ -136,7 +137,8 @@ class Cluster(Side):
 
     def container(self, service):
         own = [each["ID"] for each in self.host.api("/v1/job/shop/allocations")
-               if (each["Name"], each["DesiredStatus"], each["ClientStatus"]) == (f"shop.{service}[0]", "run", "running")]
+               if each["Name"] == f"shop.{service}[0]" and each["DesiredStatus"] == "run"
+               and each["ClientStatus"] == "running"]
         expect(len(own), 1)
         return f"{service}-{own[0]}"
 

@@ -1,11 +1,12 @@
 """An application and its data last until it is removed, and a week longer. Containers are asked, not plans."""
 import json
 import re
+import shutil
 import uuid
 
 import pytest
 
-from harness import Steps, eventually, expect, expect_in, host as hosts, marks, side_by_side
+from harness import Steps, eventually, expect, expect_in, host as hosts, marks, sandbox, side_by_side
 from harness.images import Image
 
 from . import make_host
@@ -51,7 +52,8 @@ def copies(host, volume):
 @STEPS.add
 def a_volume_has_one_owner(host):
     blog = application(host, "blog", "db_data")
-    expect([each["Application"] for each in host.api("/v1/volumes?type=host&prefix=") if "blog" in each["Name"]], ["blog"])
+    expect([each["Application"] for each in host.api("/v1/volumes?type=host&prefix=") if "blog" in each["Name"]],
+           ["blog"])
     blog.run("nomad stop -yes blog")
     # A job that `deploy` has not made shows that the collection has run.
     host.run("nomad job inspect blog | sed 's/\"blog\"/\"plain\"/' >plain.json")
@@ -126,7 +128,8 @@ def data_among_the_sources_is_taken_over(host):
     app.write({"code": "2", "node_modules/a": "2"})
     app.run("nomad deploy")
     app.run("nomad restart -yes sources")
-    app.holds("cat /app/code /app/node_modules/a /app/media/a /app/db.sqlite3 /built/a; ls /app/__pycache__ 2>&-", "22xxx")
+    app.holds("cat /app/code /app/node_modules/a /app/media/a /app/db.sqlite3 /built/a; ls /app/__pycache__ 2>&-",
+              "22xxx")
     write(app, "/app/notes.json", "x")
     change(app, "A: one", "A: two")
     expect_in(app.run("nomad deploy </dev/null", 1), "-lose web:/app/notes.json")
@@ -186,6 +189,23 @@ def test_a_writer_waits_after_a_boot(package):
 
 
 @marks.docker
+@marks.lasts(2)
+def test_a_full_volume_leaves_room_for_its_neighbour(package):
+    host = make_host([])
+    disk = host.data / "host_volumes"
+    sandbox.shell(f"mkdir -p {disk} && mount -t tmpfs -o size=200m,mode=700 volumes {disk}")
+    (host.config / "gc.hcl").write_text('client { gc_interval = "2s" }\n')
+    host.run("nomadd init --client")
+    host.await_cluster([host], [host])
+    greedy, modest = (application(host, name, "data") for name in ("greedy", "modest"))
+    eventually(lambda: expect(shutil.disk_usage(disk).used > 1 << 20, True), 90)
+    greedy.run("nomad exec greedy web sh -c 'cat /dev/zero >/data/junk'", 1)
+    eventually(lambda: modest.run("nomad exec modest web sh -c 'head -c 1000000 /dev/zero >/data/more'"), 90, 1)
+    expect([each["ClientStatus"] for each in modest.instances("web")], ["running"])
+    expect_in(host.attempt("nomad status")[1], "default--greedy-data")
+
+
+@marks.docker
 @marks.manual
 def test_what_an_old_version_has_written_is_taken_over(options):
     if not options.old_bin:
@@ -193,7 +213,8 @@ def test_what_an_old_version_has_written_is_taken_over(options):
     hosts.prepare(options.bin, options.old_bin)
     host = start([Image(*STORE)])
     places = ["/declared/a", "/unnamed/a", "/notes.txt", "/site/new"]
-    app = Folder(host, "shop", web(["/unnamed", "./notes.txt:/notes.txt", "./site:/site"], "environment: {A: one}", STORE[0]),
+    app = Folder(host, "shop", web(["/unnamed", "./notes.txt:/notes.txt", "./site:/site"], "environment: {A: one}",
+                                   STORE[0]),
                  files={"notes.txt": "first-", "site/a.conf": "a"})
     app.run("nomad deploy")
     for place in places:

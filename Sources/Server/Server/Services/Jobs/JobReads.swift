@@ -51,7 +51,7 @@ enum JobReads {
       var reply = EncodedFields(reply: .versions, versions, .neverNil)
       reply.append("Diffs", try JobService.differences(query))
       guard try query.decoded(as: JobVersionsRequest.self).wantsReleases else { return reply }
-      let releases: [Release] = query.state.releases(of: key)
+      let releases: [Release] = Self.releases(of: key, in: query.state)
       reply.append("Releases", releases)
       return reply
     }
@@ -65,14 +65,12 @@ enum JobReads {
       EncodedFields(reply: .jobSummary, summary)
     }
   }
-}
 
-extension StateStore {
   /// One for each of the job's versions, the newest first.
-  func releases(of key: JobKey) -> [Release] {
-    ReleaseHistory(versions(of: key).map(\.definition)).entries.map { entry in
+  private static func releases(of key: JobKey, in state: StateStore) -> [Release] {
+    ReleaseHistory(state.versions(of: key).map(\.definition)).entries.map { entry in
       var release: Release = entry.release
-      let variables: String = submission(of: key, version: release.version)?.source.variables ?? ""
+      let variables: String = state.submission(of: key, version: release.version)?.source.variables ?? ""
       release.commit = Release.commit(inVariables: variables) ?? release.commit
       return release
     }

@@ -196,8 +196,8 @@ struct VolumeDataService: Service {
     queueChanged(&core)
   }
 
-  /// Finishes a restore that is no longer in the queue, and forgets the copy of a deletion once that is gone. `stored` is
-  /// the row itself, in which `modifyTime` is that of the deletion.
+  /// Finishes a restore that is no longer in the queue, and forgets the copy of a deletion once that is gone. `stored`
+  /// is the row itself, in which `modifyTime` is that of the deletion.
   @inline(never)
   private mutating func settle(
     _ stored: VolumeHistory, _ catalog: BackupCatalog, _ core: inout ServerCore, _ effects: inout Effects

@@ -1,10 +1,12 @@
 import Base
 
-extension ComposeConverter {
+extension ComposeService {
   /// Turns `gpus` and `deploy.resources.reservations.devices` into `device` blocks.
-  func writeDevices(of service: ComposeService, to resources: inout JobText) throws {
-    let reserved = service["deploy"]?["resources"]?["reservations"]?["devices"]?.elements ?? []
-    let requests = (service["gpus"]?.elements ?? []) + reserved
+  func writeDevices(
+    to resources: inout JobText, among services: [ComposeService], note: (String, ComposeValue) -> Void
+  ) throws {
+    let reserved = self["deploy"]?["resources"]?["reservations"]?["devices"]?.elements ?? []
+    let requests = (self["gpus"]?.elements ?? []) + reserved
     for request in requests {
       let (driver, capabilities) = (request["driver"]?.text ?? "", request["capabilities"]?.texts ?? [])
       let ids = request["device_ids"]?.texts ?? []
@@ -22,19 +24,19 @@ extension ComposeConverter {
       var count = names.contains("all") ? 0 : names.count
       if let given = request["count"], given.text != "all" { count = try given.integer() }
       if count < 1 {
-        note("The task gets one card, not all. For more, raise the count of its device block.", at: request)
+        note("The task gets one card, not all. For more, raise the count of its device block.", request)
       }
       let areUUIDs = !names.isEmpty && names.allSatisfy { $0.hasPrefix("GPU-") }
       if count > 0, !names.isEmpty, !areUUIDs {
-        note("The scheduler chooses the cards. A constraint on ${device.ids} selects them by UUID.", at: request)
+        note("The scheduler chooses the cards. A constraint on ${device.ids} selects them by UUID.", request)
       }
       if capabilities.contains(where: { !$0.isOne(of: "gpu compute utility") }) {
-        note("For capabilities beyond compute and utility, set NVIDIA_DRIVER_CAPABILITIES in env.", at: request)
+        note("For capabilities beyond compute and utility, set NVIDIA_DRIVER_CAPABILITIES in env.", request)
       }
-      if service.count > 1 || services.contains(where: { $0 !== service && $0.wantsDevices }) {
+      if self.count > 1 || services.contains(where: { $0 !== self && $0.wantsDevices }) {
         note(
           "Each instance waits for cards of its own. To share one, replace the device block by runtime = \"nvidia\" in "
-            + "config, and set NVIDIA_VISIBLE_DEVICES.", at: request)
+            + "config, and set NVIDIA_VISIBLE_DEVICES.", request)
       }
       resources.block("device", "nvidia/gpu") { device in
         device.set("count", max(1, count))
@@ -47,9 +49,7 @@ extension ComposeConverter {
       }
     }
   }
-}
 
-extension ComposeService {
   var wantsDevices: Bool {
     value.peek("gpus") != nil || value.peek("deploy")?.peek("resources")?.peek("reservations")?.peek("devices") != nil
   }
