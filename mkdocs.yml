@@ -49,6 +49,7 @@ nav:
       - docs/guide/recipes.md
       - docs/guide/exec.md
       - docs/guide/database.md
+      - docs/guide/kept.md
       - docs/guide/volumes.md
       - docs/guide/csi.md
       - docs/guide/devices.md

@@ -1,3 +1,4 @@
+import Base
 import Client
 import Foundation
 import Testing
@@ -18,6 +19,23 @@ import Workload
     #expect(!FileManager.default.fileExists(atPath: parent))
     #expect(VolumePlugins.make(volume, in: parent, formerPath: nil) == .done(volume))
     for path in formerPaths { #expect(VolumePlugins.make(volume, in: parent, formerPath: path) == .done(volume)) }
+  }
+
+  @Test func `only the copy of a deletion is erased, and only after a week`() throws {
+    let parent = NSTemporaryDirectory() + "/volumes-\(UUID().uuidString.prefix(8))"
+    defer { try? FileManager.default.removeItem(atPath: parent) }
+    let copies = FormerCopies(in: parent)
+    let names = (1...3).map { "77777777-2222-4333-8444-555555555555.former-\($0)" }
+    for name in names {
+      try FileManager.default.createDirectory(atPath: "\(parent)/\(name)/data", withIntermediateDirectories: true)
+    }
+    copies.note("\(parent)/\(names[0])", .deleted)
+    copies.note("\(parent)/\(names[1])", .replaced)
+    let since = try #require(copies.all.first?.since)
+    copies.eraseExpired(at: since + .hours(167))
+    #expect(copies.all.map(\.name) == names)
+    copies.eraseExpired(at: since + .hours(169))
+    #expect(FileTree.names(in: parent).sorted() == [names[1], names[1] + ".note", names[2]])
   }
 
   private func withVolume(capacity: Int64, _ body: (HostVolumeConfig, VolumeDirectories) -> Void) {

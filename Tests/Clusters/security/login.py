@@ -73,6 +73,13 @@ def test_login(options):
                                       "Config": {"SigningAlgs": ALGORITHMS} | config})
         agent.ask("acl/binding-rule", {"AuthMethod": name, "BindType": "policy", "BindName": "ci"})
 
+    agent.ask("acl/auth-method", {"Name": "public", "Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h",
+                                  "Config": {"JWKSURL": "https://gitlab.com/oauth/discovery/keys"}})
+    rule = {"AuthMethod": "public", "BindType": "policy", "BindName": "ci"}
+    expect([agent.request("/v1/acl/binding-rule", rule | {"Selector": each})[0] for each in ("", 'value.a == "b"')],
+           [400, 200])
+    agent.request("/v1/acl/auth-method/public", method="DELETE")
+
     def login(name, jwt):
         status, _, body = agent.request("/v1/acl/login", {"AuthMethodName": name, "LoginToken": jwt},
                                         headers={"X-Nomad-Token": ""})

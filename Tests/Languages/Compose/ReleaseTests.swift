@@ -111,7 +111,8 @@ import Testing
   @Test(arguments: [
     ("", true), ("volumes: ['site:/a']", true), ("volumes: ['own:/a:ro']", true), ("volumes: ['own:/a']", false),
     ("volumes: ['own:/a'], deploy: {update_config: {order: start-first}}", true), ("ports: ['1:1']", false),
-    ("deploy: {update_config: {order: stop-first}}", false),
+    ("deploy: {update_config: {order: stop-first}}", false), ("volumes: [/app/node_modules]", true),
+    ("volumes: ['./a.conf:/etc/php/a.conf']", true), ("volumes: [/app/uploads]", false),
   ])
   func `a backend has a canary unless it owns data or a port, and a worker has none`(keys: String, has: Bool) throws {
     let converted = try Converted(
@@ -124,7 +125,8 @@ import Testing
       """, ["a.conf": "location / { fastcgi_pass php:9000; } # proxy_pass worker:1"])
     #expect(converted.groups.map { $0["Update"]?["Canary"]?.integer == 1 } == [true, has, false])
     #expect(converted.text.contains("private_9000"))
-    #expect(converted.result.notes.contains { $0.contains("stops it first") } == (keys == "volumes: ['own:/a']"))
+    let pauses = ["volumes: ['own:/a']", "volumes: [/app/uploads]"].contains(keys)
+    #expect(converted.result.notes.contains { $0.contains("stops it first") } == pauses)
     #expect(!has || !converted.text.contains("single-writer"))
   }
 }

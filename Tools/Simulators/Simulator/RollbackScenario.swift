@@ -76,7 +76,7 @@ public final class RollbackScenario: Scenario, TaskObserver {
     case .restore: return restore()
     case .restart:
       let before: Set<TaskID> = Set(host.tasks)
-      guard change("/restart", "{}") else { return false }
+      guard change("/rolling-restart", "{}") else { return false }
       if !before.isDisjoint(with: host.tasks) {
         simulation.checker.violation("a restart has left an instance as it was")
       }

@@ -235,6 +235,8 @@ def a_tenant_sees_neither_the_tags_nor_the_names_of_others(site):
     expect(reader("acme"), [False] * 4)
     for namespace in ("default", "acme"):
         site.host.run("nomad volume create -", answer=VOLUME.format(namespace))
+    (site.host.root / "blocking.hcl").write_text(VOLUME.format("acme").replace("acme--data", "pgdata"))
+    expect_in(site.nomad(f"volume create {site.host.root}/blocking.hcl", 1), 'host_volume "pgdata"')
     node = site.host.api("/v1/nodes")[0]["ID"]
     eventually(lambda: expect_in(site.host.run(f"nomad node status -verbose {node}"), "default--data", "acme--data"))
     seen = site.nomad(f"node status -verbose {node}") + site.nomad("operator api /v1/nodes")

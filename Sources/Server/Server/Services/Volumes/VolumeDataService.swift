@@ -23,6 +23,8 @@ struct VolumeDataService: Service {
   private var isReadingFile = false
   /// The IDs of the restores that this leader has taken over.
   private var resumed: Set<String> = []
+  /// When this leader first found such a restore.
+  private var inheritedAt: Instant?
 
   private static let checkInterval = Interval.seconds(3)
 
@@ -47,7 +49,7 @@ struct VolumeDataService: Service {
     for case .running(let operation) in queue.entries.map(\.stage) { operation.cancel(&core, &effects) }
     queue = VolumeQueue()
     schedule = BackupSchedule()
-    resumed = []
+    (resumed, inheritedAt) = ([], nil)
     checkDue = nil
     core.volumeActivities = []
   }
@@ -214,8 +216,16 @@ struct VolumeDataService: Service {
       let isCommitted: Bool = catalog.state.hostVolume(stored.volume.key).map { $0.modifyTime > restore.since } == true
       // A restore that has failed is not repeated, and neither is one that people have long stopped waiting for.
       if !isCommitted, restore.term < core.region.raft.term.value, core.now.wall - restore.since < .hours(1),
-        resumed.insert(restore.id).inserted
+        !resumed.contains(restore.id)
       {
+        // The node may have been connected to the former leader only, and needs some time to notice.
+        let since: Instant = inheritedAt ?? core.now.instant
+        inheritedAt = since
+        let target: NodeID? = (try? NodeID(restore.change.nodeID)) ?? stored.volume.node
+        guard target.flatMap({ core.connection(of: $0) }) != nil || core.now.instant - since >= .seconds(30) else {
+          return
+        }
+        resumed.insert(restore.id)
         queue.resume(restore, on: stored.volume.node)
         return
       }
