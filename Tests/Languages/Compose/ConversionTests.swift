@@ -159,6 +159,13 @@ struct Converted {
     #expect(converted.text.contains("a $${PW-}"))
   }
 
+  @Test(arguments: ["[DB_PASSWORD]", "{DB_PASSWORD: $DB_PASSWORD}", "{DB_NAME: $DB_PASSWORD}"])
+  func `a password is hidden in a mounted file, however it reaches the environment`(environment: String) throws {
+    let files = [".env": "DB_PASSWORD=hunter2-db", "a.sql": "-- hunter2-db"]
+    let converted = try Converted(service: "environment: \(environment)\n    volumes: ['./a.sql:/a.sql:ro']", files)
+    #expect(converted.text.contains("secrets/a.sql") && !converted.text.contains("hunter2"))
+  }
+
   @Test func `the host's time zone is mounted in its own place only`() throws {
     #expect(try Converted(service: "volumes: ['/etc/localtime:/etc/localtime:ro']").text.contains("/etc/localtime"))
     #expect(throws: ComposeError.self) { try Converted(service: "volumes: ['/etc/localtime:/a']") }

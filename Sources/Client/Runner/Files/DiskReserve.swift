@@ -6,7 +6,7 @@ import Reactor
 struct DiskReserve: Sendable {
   private let path: String
 
-  init(in allocations: String) { path = allocations + "/.reserve" }
+  init(in folder: String) { path = folder + "/.reserve" }
 
   /// A fiftieth of the disk, but no more than the others need until somebody has looked.
   static func megabytes(onDiskOf capacity: Int) -> Int { min(capacity / 50, 256) }

@@ -42,14 +42,14 @@ public final class FullDiskWatch {
   /// Reports `.diskSurveyed` later, if a survey is due. Call it every few seconds.
   func check() {
     let now = loop.now
-    for case let path? in [directory, store.directory] {
+    for case let path? in [directory, volumesDirectory, store.directory] {
       guard var disk = Self.usage(of: path), case let before = samples[disk.device], before?.at != now else { continue }
       samples[disk.device] = (disk.used, now)
       let perSecond = before.map { (disk.used - $0.used) / max(1, Int((now - $0.at).seconds)) } ?? 0
       let free = disk.capacity - disk.used
       let isTight = free <= disk.capacity / 10 + 1
       let last = surveys[disk.device]
-      if path == directory { keepReserve(on: disk) }
+      if disk.device == Self.device(of: volumesDirectory) { keepReserve(on: disk, in: path) }
       if !isTight { roomyAt[disk.device] = (disk.used, loop.wall) }
       guard isTight || free < perSecond * 60 else {
         // A writer may pause between its bursts.
@@ -68,8 +68,8 @@ public final class FullDiskWatch {
   }
 
   /// The reserve is given up only after a survey, which stops the writer that would take it too.
-  private func keepReserve(on disk: DiskSurvey) {
-    let reserve: DiskReserve = DiskReserve(in: directory)
+  private func keepReserve(on disk: DiskSurvey, in folder: String) {
+    let reserve: DiskReserve = DiskReserve(in: folder)
     let size: Int = DiskReserve.megabytes(onDiskOf: disk.capacity)
     let free: Int = disk.capacity - disk.used
     let isSurveyed: Bool = surveys[disk.device].map { $0.disk.isCritical && loop.now - $0.at >= .seconds(2) } == true

@@ -58,6 +58,7 @@ final class ComposeSecrets {
   /// Whether a variable with a value is a password, as far as that has been asked or declared.
   private var verdicts: [Source: Bool] = [:]
   private var passwords: [Source] = []
+  private var learnt: Set<Source> = []
   /// A password such as `postgres` is also the name of other things, which must not change with it.
   var ordinaryWords: Set<String> = ["password", "secret", "postgres", "example"]
   private let key: (_ name: String, _ value: String) -> String
@@ -74,7 +75,7 @@ final class ComposeSecrets {
   /// Remembers a password, to recognise it wherever else it stands.
   func learn(_ name: String, _ value: String) {
     let source = Source(name: name, value: value)
-    guard verdicts[source] == nil else { return }
+    guard learnt.insert(source).inserted else { return }
     if isPassword(source) {
       passwords.append(source)
     } else if SecretNames.isIdentity(name) {

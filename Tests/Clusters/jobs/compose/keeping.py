@@ -128,7 +128,7 @@ def data_among_the_sources_is_taken_over(host):
     app.write({"code": "2", "node_modules/a": "2"})
     app.run("nomad deploy")
     app.run("nomad restart -yes sources")
-    app.holds("cat /app/code /app/node_modules/a /app/media/a /app/db.sqlite3 /built/a; ls /app/__pycache__ 2>&-",
+    app.holds("cat /app/code /app/node_modules/a /app/media/a /app/db.sqlite3 /built/a /app/__pycache__/a 2>&-",
               "22xxx")
     write(app, "/app/notes.json", "x")
     change(app, "A: one", "A: two")
