@@ -121,7 +121,7 @@ def a_server_works_on_a_full_disk_and_copies_can_be_deleted(site):
     for number in range(8):
         site.run("nomad job run -detach - >/dev/null", answer=job.replace("999", str(number)))
     site.run("nomad job stop -detach large")
-    site.host.ask("nomad volume delete -type host large")
+    site.host.ask("nomad volume delete -type host -erase large")
     site.run(f"kill {process}")
     site.run(f"ls -d {home}*", 2)
 

@@ -142,7 +142,7 @@ def lost_host(site):
     expect(former.exists(), True)
     hidden.rename(site.directory("db"))
     wait("the old copy to be set aside", former.with_suffix(".former-1").exists, 120)
-    site.says("Its copy on two was written to after it had been replaced", f"{former.name}.former-1")
+    site.says("Its copy on two has newer data", f"{former.name}.former-1")
     site.await_counting("db")
     expect(listing(site.directory("db")), site.content)
 

@@ -247,9 +247,9 @@ def a_host_that_answers_is_not_replaced_unless_forced(site):
     expect_in(site.restore(backup, f"-node {other.name}", 1), f"Switch {home.name} off", f"{home.name} still answers")
     site.restore(backup, f"-node {other.name} -force -steps")
     site.client.is_served()
-    site.says(f"Its former host {home.name} must stay off")
+    site.says(f"Its former host {home.name} may still serve the old copy")
     home.run(cut % "D")
-    site.says(f"Its copy on {home.name} was written to after it had been replaced")
+    site.says(f"Its copy on {home.name} has newer data")
     site.given_up |= set(site.client.acknowledged) - backup[1]
     # On its return, the old web service finds the new database before it is told to stop.
     site.says(f"{UPLOADS}: Its copy")
@@ -258,7 +258,7 @@ def a_host_that_answers_is_not_replaced_unless_forced(site):
     site.set_aside |= set(map(int, listing.split()))
     site.has_everything()
     expect_in(site.nomad("volume copies -delete -yes"), "that are nowhere else")
-    eventually(lambda: expect("was written to" in site.nomad("status"), False), 60, 1)
+    eventually(lambda: expect("has newer data" in site.nomad("status"), False), 60, 1)
 
 
 @STEPS.add

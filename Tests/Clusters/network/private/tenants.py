@@ -288,6 +288,8 @@ def a_later_namespace_of_the_same_name_starts_empty(site):
     expect_in(site.host.run("nomad volume backup status -namespace acme"), "acme--data", "of a deleted namespace")
     restore = "nomad volume restore -namespace acme"
     expect_in(site.host.run(f"{restore} -yes acme--data 2>&1", 1), "no volume matches")
+    expect_in(site.nomad("volume copies"), "No former copies")
+    site.nomad(f"volume restore -yes -name acme--stolen {volume['ID']}.former-2", 1)
     expect_in(site.host.run(f"{restore} {volume['ID']} 2>&1", 1, answer="n\n"), "will get its data")
     expect(remains(), [False] * 7)
     expect("spare" in site.host.run("nomad network status"), False)

@@ -59,7 +59,9 @@ const create = () => ({
 const destroy = volume => ({
   label: 'Delete', title: `Delete ${volume.Name}`, done: 'The volume is deleted.', tone: 'danger',
   needs: capability(volume, 'host-volume-delete'),
-  effect: () => volume.PluginID ? 'The volume is deleted, and with it its data. This cannot be undone.'
+  effect: () => volume.PluginID === 'mkdir'
+    ? "The volume is deleted. For a week, 'nomad volume restore' brings its data back."
+    : volume.PluginID ? 'The volume is deleted, and with it its data. This cannot be undone.'
     : 'The volume is forgotten. Its directory stays.',
   warnings: () => ofDeleting(volume),
   command: () => nomad(volume, 'volume delete', '-type=host', volume.ID),
