@@ -291,7 +291,9 @@ def mounts_stay_what_they_are(site):
     deploy(service("search", "/srv/search/data:/data", "./data:/backup:ro"), web)
     expect(site.run("nomad job exec wiki search sh -c 'cat /backup/uploads/a; echo /data/*'"), "shared\n/data/*\n")
     expect_in(site.run("nomad job exec wiki web cat /data/a"), "own")
-    expect_in(site.run("echo new >../wiki/root/edition; nomad deploy ../wiki", 1), "-lose web:/store")
+    site.run("nomad job exec wiki web sh -c 'echo stored >/store/a'; echo new >../wiki/root/edition")
+    site.run("nomad deploy ../wiki")
+    expect(site.run("nomad job exec wiki web cat /edition /store/a"), "new\nstored\n")
 
 
 @RARER.add
@@ -335,7 +337,7 @@ services:
   app:
     build:
       context: app
-      args: {NPM_TOKEN: $NPM_TOKEN, DOCKER_HOST: $HOST_KEY}
+      args: {NPM_TOKEN: $NPM_TOKEN, HOST_KEY: $HOST_KEY}
       secrets: [login]
       additional_contexts: {common: ./common, parent: "service:base"}
     command: httpd -f
@@ -349,8 +351,8 @@ secrets: {login: {environment: LOGIN}}
 COPY --from=common note /note
 COPY --from=parent edition /edition-of-base
 ARG NPM_TOKEN
-ARG DOCKER_HOST
-RUN --mount=type=secret,id=login echo $NPM_TOKEN $DOCKER_HOST $(cat /run/secrets/login /note) >/seen
+ARG HOST_KEY
+RUN --mount=type=secret,id=login echo $NPM_TOKEN $HOST_KEY $(cat /run/secrets/login /note) >/seen
 """,
 }
 
