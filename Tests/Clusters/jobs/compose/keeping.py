@@ -1,12 +1,11 @@
 """An application and its data last until it is removed, and a week longer. Containers are asked, not plans."""
 import json
 import re
-import shutil
 import uuid
 
 import pytest
 
-from harness import Steps, eventually, expect, expect_in, host as hosts, marks, sandbox, side_by_side
+from harness import Steps, eventually, expect, expect_in, host as hosts, marks, side_by_side
 from harness.images import Image
 
 from . import make_host
@@ -192,13 +191,13 @@ def test_a_writer_waits_after_a_boot(package):
 @marks.lasts(2)
 def test_a_full_volume_leaves_room_for_its_neighbour(package):
     host = make_host([])
-    disk = host.data / "host_volumes"
-    sandbox.shell(f"mkdir -p {disk} && mount -t tmpfs -o size=200m,mode=700 volumes {disk}")
+    disk = "/var/lib/nomadd/host_volumes"
+    host.run(f"mkdir -p {disk} && mount -t tmpfs -o size=200m,mode=700 volumes {disk}")
     (host.config / "gc.hcl").write_text('client { gc_interval = "2s" }\n')
     host.run("nomadd init --client")
     host.await_cluster([host], [host])
     greedy, modest = (application(host, name, "data") for name in ("greedy", "modest"))
-    eventually(lambda: expect(shutil.disk_usage(disk).used > 1 << 20, True), 90)
+    eventually(lambda: host.run(f"test -s {disk}/.reserve"), 90, 1)
     greedy.run("nomad exec greedy web sh -c 'cat /dev/zero >/data/junk'", 1)
     eventually(lambda: modest.run("nomad exec modest web sh -c 'head -c 1000000 /dev/zero >/data/more'"), 90, 1)
     expect([each["ClientStatus"] for each in modest.instances("web")], ["running"])
