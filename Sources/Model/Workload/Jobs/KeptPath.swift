@@ -52,16 +52,21 @@ extension JobTask {
 }
 
 extension JobDefinition {
-  /// Has a version from before `KeptPath` use the volumes that have taken over its data. It would start without that.
+  /// Has a former version use the volumes that have taken over its data since. It would start without that. For a
+  /// version from before `KeptPath` these are all, and for any other those among a service's mounted sources.
   public mutating func inheritKeptPaths(from newer: JobDefinition) {
-    guard self.releaseBlock == nil else { return }
+    let takesAll: Bool = self.releaseBlock == nil
+    let sources: JSONValue? = (try? JSONValue(parsing: Array((self.releaseBlock?.inputs ?? "").utf8)))?["Sources"]
     changeEach(\.groups) { group in
       guard let heir: JobGroup = newer.groups.first(where: { $0.name == group.name }) else { return }
+      let targets: [String] = (sources?[group.name]?.array ?? []).compactMap(\.string)
       var volumes: Set<String> = []
       group.changeEach(\.tasks) { task in
         let mounted: [String] = task.volumeMounts.map { $0.destination } + task.keptPaths.map(\.path)
         let all: [KeptPath] = heir.tasks.first { $0.name == task.name }?.keptPaths ?? []
-        let lacking: [KeptPath] = all.filter { !mounted.contains($0.path) }
+        let lacking: [KeptPath] = all.filter { kept in
+          !mounted.contains(kept.path) && (takesAll || targets.contains { kept.path.hasPrefix($0 + "/") })
+        }
         if !lacking.isEmpty { task.keptPaths += lacking }
         volumes.formUnion(lacking.map(\.volume))
       }

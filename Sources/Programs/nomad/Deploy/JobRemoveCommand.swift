@@ -68,6 +68,14 @@ enum JobRemoveCommand {
       guard (200..<300).contains(response.status) else { throw ClientError(response) }
     }
     if !variables.isEmpty { call.console.print("Deleted its secrets.") }
+    // Without these, a deploy would not mount the volumes that an undo has brought back.
+    let places: [(String, String)] = record.inputs.takenOver.map {
+      (ApplicationRecord.takenOverPrefix + $0.key, $0.value.joined(separator: "\n"))
+    }
+    if !places.isEmpty, !volumes.isEmpty, !call.flags.bool(.erase) {
+      let body: RequestBody<VariableField> = [.items: JSONValue(textsByName: Dictionary(uniqueKeysWithValues: places))]
+      _ = try client.put("/v1/var/" + record.variable.path, [], body)
+    }
     if !call.flags.bool(.erase) { VolumeChanges(client: client, call: call).offerUndo(ofDeleting: volumes.map(\.id)) }
     return 0
   }

@@ -90,8 +90,9 @@ enum WrittenPaths {
     for group in application.job.taskGroups {
       let targets: [String] = application.origin.sourceMounts[group.name] ?? []
       let former: [String] = running.ownFolders[group.name] ?? []
+      let recorded: [String] = running.record.inputs.takenOver[group.name] ?? []
       let inSources: [String] = targets.flatMap { target in
-        former.filter { $0.hasPrefix(target + "/") }
+        (former + recorded).filter { $0.hasPrefix(target + "/") }
           + (running.written[group.name]?[target] ?? []).compactMap { $0.keptPath(below: target) }
       }
       let ofImage: [String] =

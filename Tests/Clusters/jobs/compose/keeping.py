@@ -138,6 +138,36 @@ def data_among_the_sources_is_taken_over(host):
 
 
 @STEPS.add
+def what_was_taken_over_outlasts_a_revert_and_an_undone_removal(host):
+    service = '  web: {build: ., command: sh /app/code, stop_signal: SIGKILL, restart: always, volumes: [".:/app"]}'
+    app = Folder(host, "taken", service, files={"Dockerfile": "FROM busybox:1\nCOPY . /app\n", "code": "sleep 999"})
+    app.run("nomad deploy")
+    app.write({"code": "sleep 998"})
+    app.run("nomad deploy")
+    write(app, "/app/media/a", "a")
+    for command in ("rollback taken", "scale taken web 0"):
+        expect_in(app.run(f"nomad {command} </dev/null", 1), "loses /app/media")
+    app.write({"code": "exit 1"})
+    expect_in(app.run("nomad deploy || true"), "has failed")
+    write(app, "/app/media/b", "b")
+    app.run("nomad rollback -yes taken 0")
+    app.holds("cat /app/media/a /app/media/b", "ab")
+    app.write({"code": "sleep 997"})
+    undo = re.search("For a week, '(.*)' brings", app.run("nomad remove -yes taken"))[1]
+    app.run(f"{undo} && nomad deploy")
+    app.holds("cat /app/media/a /app/media/b", "ab")
+
+    # A version without the mount of the sources writes to the same path.
+    change(app, 'volumes: [".:/app"]', "volumes: []")
+    app.run("nomad deploy -yes")
+    write(app, "/app/media/c", "c")
+    change(app, "volumes: []", 'volumes: [".:/app"]')
+    app.run("nomad deploy")
+    app.holds("cat /app/media/c", "c")
+    expect(host.run("cat /var/lib/nomadd/host_volumes/*/replaced-*-app-media-*/[ab]"), "ab")
+
+
+@STEPS.add
 def pauses_are_no_releases(host):
     app = Folder(host, "pauses", web([], "environment: {A: one}, healthcheck: {test: 'true', interval: 1s}"))
     app.run("nomad deploy")

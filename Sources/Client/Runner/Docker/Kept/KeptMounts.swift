@@ -3,6 +3,7 @@ import Client
 import Glibc
 import HTTP
 import Reactor
+import Wire
 import Workload
 
 /// Provides the `KeptPath`s of a task before its container is made. A path that is new to its volume gets what the
@@ -61,8 +62,15 @@ struct KeptMounts {
           outcome.remarks += aside.map {
             "The release has changed a file in \(kept.destination) that the service had changed too. That is now \($0)"
           }
-        } else if !volume.has(entry) {
-          try await fill(entry, of: volume, with: kept.destination, from: image, after: former)
+        } else {
+          if try await isOutdated(entry, of: volume, at: kept.destination, by: former) {
+            let aside: String = volume.path(of: "replaced-\(engine.loop.wall.unixSeconds)-\(entry)")
+            guard unsafe rename(volume.path(of: entry), aside) == 0 else { throw VolumeFailure(cannot: "set it aside") }
+            outcome.remarks.append("The service has written \(kept.destination) anew. Its former data is now \(aside)")
+          }
+          if !volume.has(entry) {
+            try await fill(entry, of: volume, with: kept.destination, from: image, after: former)
+          }
         }
       } catch let failure as VolumeFailure {
         throw Self.failure("\(kept.destination): \(failure)")
@@ -113,6 +121,18 @@ struct KeptMounts {
   }
 
   // MARK: Folders of the container
+
+  /// Whether a container that is younger than the entry has run without it, and has written to its path.
+  private func isOutdated(_ entry: String, of volume: KeptVolume, at path: String, by former: FormerContainer?)
+    async throws -> Bool
+  {
+    guard let former, let changedAt: Int = FileTree.status(volume.path(of: entry))?.st_ctim.tv_sec,
+      let created: GoTime = GoTime(text: former.description["Created"]?.string ?? ""),
+      created.wall.unixSeconds >= changedAt,
+      former.description["Mounts"]?.array?.contains(where: { $0["Destination"]?.string == path }) != true
+    else { return false }
+    return try await !Self.changes(of: former.id, at: path, engine).isEmpty
+  }
 
   private func fill(
     _ entry: String, of volume: KeptVolume, with path: String, from image: ImageStore.LocalImage,
