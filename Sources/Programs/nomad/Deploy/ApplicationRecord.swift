@@ -57,7 +57,7 @@ struct ApplicationRecord {
     var digests: [String: String] = [:]
     /// The paths that each image declares as a `VOLUME`, by its name.
     var imageVolumes: [String: [String]] = [:]
-    /// By service, the paths among its mounted sources that a volume has taken over. They outlast the job.
+    /// By service, the paths among its mounted sources that a volume had taken over when the job was removed.
     var takenOver: [String: [String]] = [:]
     /// The hashes of the notes that were shown.
     var notes: [String] = []

@@ -78,11 +78,7 @@ struct DeployCommand {
       let former = exchange(&keptFolders, with: wanted)
       if wanted != former, let reread = reading.reread { application = try reread(wanted) }
       (application.inputs.digests, application.inputs.imageVolumes) = (images.digests, images.volumes)
-      application.inputs.takenOver = wanted.reduce(into: [:]) { [origin = application.origin] all, service in
-        let targets: [String] = origin.sourceMounts[service.key] ?? []
-        let paths: [String] = service.value.filter { path in targets.contains { path.hasPrefix($0 + "/") } }
-        if !paths.isEmpty { all[service.key] = paths }
-      }
+      application.inputs.takenOver = running.current == nil ? running.record.inputs.takenOver : [:]
       printNotes(of: &application, except: &shownNotes, call)
       return wanted != former && reading.reread != nil
     }

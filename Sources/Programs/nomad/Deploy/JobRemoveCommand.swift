@@ -47,6 +47,7 @@ enum JobRemoveCommand {
     if data.isEmpty, !call.confirm("Remove \(name)?") { return 1 }
     let deletesData = try data.isEmpty || ask(about: data, of: name, call)
 
+    if let job { record.inputs.takenOver = WrittenPaths.takenOver(in: job) }
     guard try record.write(client) else { throw ClientError.overtaken }
     if let job {
       if !deletesData, !job.order.isEmpty { try stopInOrder(path, client, call) }

@@ -81,6 +81,19 @@ enum WrittenPaths {
     }
   }
 
+  /// By service, the paths among its mounted sources that are in a volume.
+  static func takenOver(in job: JobView) -> [String: [String]] {
+    let origin: ReleaseOrigin? = ReleaseOrigin(stored: job.definition.releaseBlock?.inputs ?? "")
+    var found: [String: [String]] = [:]
+    for group in job.taskGroups {
+      let targets: [String] = origin?.sourceMounts[group.name] ?? []
+      for kept in group.keptPaths where !kept.isSent && targets.contains(where: { kept.path.hasPrefix($0 + "/") }) {
+        found[group.name, default: []].append(kept.path)
+      }
+    }
+    return found
+  }
+
   /// By service, the value of `ComposeHost.keptFolders`. `declared` gives the `VOLUME`s of a task's image; nil if they
   /// are not known.
   static func keptFolders(of application: Application, _ running: RunningApplication, declared: (TaskView) -> [String]?)
