@@ -63,10 +63,7 @@ struct DeployCommand {
     try ChildProgram.requireNoInterruption()
     guard let reading: Checkout.Reading = try checkout.read(given) else { return nil }
     var (application, running, client) = (reading.application, reading.running, reading.client)
-    if application.isCompose {
-      try requireOwnHostNames(application.job, running, client)
-      running.written = try WrittenPaths.read(below: application.origin.sourceMounts, running, client)
-    }
+    if application.isCompose { try requireOwnHostNames(application.job, running, client) }
     var images = try ApplicationImages(for: application, replacing: running.current, client, checkout.invocation)
     var keptFolders: [String: [String]] = [:]
     var shownNotes: [String] = call.flags.bool(.verbose) ? [] : application.inputs.notes
@@ -74,6 +71,10 @@ struct DeployCommand {
 
     /// Gives the application the volumes that its images ask for. Returns false if it had them.
     func keepFolders() throws -> Bool {
+      // Read anew after the builds, during which the services go on writing.
+      if application.isCompose {
+        running.written = try WrittenPaths.read(below: application.origin.sourceMounts, running, client)
+      }
       let wanted = WrittenPaths.keptFolders(of: application, running, declared: images.declaredVolumes)
       let former = exchange(&keptFolders, with: wanted)
       if wanted != former, let reread = reading.reread { application = try reread(wanted) }

@@ -180,9 +180,12 @@ private struct Comparison {
     oldGroups.flatMap { old -> [DeployLoss] in
       let before: [ComposeMount] = old.mounts(ofJob: running.name, secrets: [:])
       return old.keptPaths.filter(\.isSent).flatMap { kept -> [DeployLoss] in
+        let names: [String] = [old.name] + heirs(of: old.name)
         func text(of path: String, in all: [ComposeMount]) -> String? {
-          all.first { $0.service == old.name && $0.target == kept.path }?.files.first { kept.path + $0.suffix == path }?
-            .text
+          all.first { names.contains($0.service) && $0.target == kept.path }?.files.first {
+            kept.path + $0.suffix == path
+          }?
+          .text
         }
         return (running.written[old.name]?[kept.path] ?? []).map(\.path)
           .filter { text(of: $0, in: before) != text(of: $0, in: mounts) }.map {

@@ -135,6 +135,10 @@ def data_among_the_sources_is_taken_over(host):
     change(app, "/app/node_modules]", "/app/node_modules, /app/notes.json]")
     app.run("nomad deploy")
     app.holds("cat /app/notes.json /app/media/a", "xx")
+    app.write({"Dockerfile": files["Dockerfile"] + "RUN sleep 10\n"})
+    app.run("""nomad deploy >../building & until grep -q Building ../building; do kill -0 $!; sleep 0.1; done
+        nomad exec sources web sh -c 'mkdir /app/late; printf x >/app/late/a'; wait $!""")
+    app.holds("cat /app/late/a", "x")
 
 
 @STEPS.add
