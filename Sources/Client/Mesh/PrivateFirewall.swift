@@ -67,6 +67,7 @@ public struct PrivateFirewall: Equatable, Sendable {
   /// counts, so translating its source to itself lets the receiver see the task's address.
   ///
   /// A hidden port gets the replies to what it has sent, but a stranger who came before it was hidden is cut off.
+  /// The ports of mirrors admit only the first address of each subnet, which is the node's own.
   private var chains: String {
     let list = { (ports: Set<HostPort>) in
       "{ \(ports.map { "\($0.transport.rawValue) . \($0.number)" }.sorted().joined(separator: ", ")) }"
@@ -75,6 +76,7 @@ public struct PrivateFirewall: Equatable, Sendable {
     let port = "meta l4proto { tcp, udp } meta l4proto . th dport"
     let places = published.filter { if case .v4 = $0.host { true } else { false } }.map { "\($0.host) . \($0.port)" }
     let toPublished = "meta l4proto { tcp, udp } ip daddr . th dport { \(places.sorted().joined(separator: ", ")) }"
+    let mirrors: String = "\(VolumeMirror.ports.lowerBound)-\(VolumeMirror.ports.upperBound)"
     let fixed = """
         chain guard {
           type filter hook prerouting priority raw
@@ -90,6 +92,7 @@ public struct PrivateFirewall: Equatable, Sendable {
           iifname "lo" accept
           \(hidden.isEmpty ? "" : "iifname != \(own) \(port) \(list(hidden)) drop")
           ct state established,related accept
+          iifname "\(PrivateDevice.tunnel)" ip saddr & 0.0.1.255 == 0.0.0.1 tcp dport \(mirrors) accept
           ip daddr \(network) \(port) != \(list(admitted)) reject
           \(places.isEmpty ? "" : "iifname \(own) \(toPublished) meta mark set \(Self.passMark)")
         }

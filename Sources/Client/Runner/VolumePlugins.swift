@@ -89,7 +89,12 @@ public final class VolumePlugins {
       deletions.enqueue { [self] in
         loop.submitWork(in: .bulk) { () -> VolumeOutcome in
           var gone: HostVolumeConfig = volume
-          do { if volume.isErased { try directories.erase() } else { gone.path = try directories.setAside() } } catch {
+          do {
+            try VolumeDirectories.lockingMirrors(of: [directories]) {
+              if volume.isErased { try directories.erase() } else { gone.path = try directories.setAside() }
+              unsafe unlink(directories.mirrorOrder)
+            }
+          } catch {
             return .failure("\(error)")
           }
           return .done(gone)
@@ -160,6 +165,10 @@ public final class VolumePlugins {
         throw VolumeFailure("cannot create \(path): \(lastError)")
       }
     }
+    let mirrored: MirroredImage? = directories.mirroredImage(capacity: volume.bytesMax)
+    guard mirrored == nil || image.isMounted else {
+      return .failure("it is mirrored, so it waits for the servers, which know whether another host has taken over")
+    }
     do {
       let isNew = !image.exists && !FileTree.isDirectory(made.path)
       if isNew, let formerPath {
@@ -174,8 +183,10 @@ public final class VolumePlugins {
         try volume.bytesMax > 0 ? directories.createImage(for: volume, makeData: makeData) : makeData(at: made.path)
       }
       guard image.exists else { return .done(made) }
-      try image.attach()
-      if !isNew, volume.bytes == 0, volume.bytesMax > image.capacity ?? 0 { try image.grow(to: volume.bytesMax) }
+      if mirrored == nil { try image.attach() }
+      if !isNew, volume.bytes == 0, volume.bytesMax > image.capacity ?? 0 {
+        try image.grow(to: volume.bytesMax, mirrored)
+      }
       made.path = image.data
       made.bytes = image.capacity ?? volume.bytes
       return .done(made)

@@ -51,6 +51,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case volumeHeld = "volume-held"
     case volumeLost = "volume-lost"
     case volumeDiverged = "volume-diverged"
+    case singleCopy = "volume-single-copy"
     case stepsUndone = "steps-undone"
     case volumeBackupFailing = "volume-backup-failing"
     case volumeBackupOld = "volume-backup-old"

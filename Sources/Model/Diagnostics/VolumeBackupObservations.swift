@@ -119,6 +119,9 @@ public struct VolumeBackupObservations: Sendable {
     diagnostics.append(diagnostic)
   }
 
+  /// Adds a finding about the application's mirror.
+  public mutating func add(_ diagnostic: Diagnostic) { diagnostics.append(diagnostic) }
+
   /// Reports a job whose steps have not run since a restore has undone them.
   public mutating func add(_ job: Job, restoredIn history: VolumeHistory) {
     guard let time = history.stepsUndoneAt, !job.isStopped, case let steps = job.definition.steps(undoneAt: time),

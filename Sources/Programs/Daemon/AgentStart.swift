@@ -464,6 +464,7 @@ struct AgentStart {
       VolumeOrder.probeAttribute, NodeAttribute.fetchesImages, NodeAttribute.keepsHistory, KeptPath.attribute,
       NodeAttribute(Node.nomaddVersionAttribute, ProgramVersion.own),
       NodeAttribute(RebootAbility.attribute, HostReboot.ability.rawValue),
+      NodeAttribute(VolumeMirror.attribute, DRBD.ability),
     ]
     if let boot = HostSystem.bootID { list.append(NodeAttribute(NodeIDTaken.bootAttribute, boot)) }
     return list

@@ -106,8 +106,9 @@ public func runServicePreparation(arguments: [String]) -> Int32 {
     } catch {
       return exitStatus(of: "nomadd", after: error)
     }
-    // The unit does not let the agent load modules. It reports this one if it is needed and missing.
+    // The unit does not let the agent load modules. It reports these if they are needed and missing.
     if runsTasks, mayHavePrivateNetwork { ProgramCall(["modprobe", "br_netfilter"]) }
+    if runsTasks, SmallFile.exists("/usr/sbin/drbdsetup") { ProgramCall(["modprobe", "drbd"]) }
   }
   do { try PackagedService(runsTasks: runsTasks).prepare() } catch { return exitStatus(of: "nomadd", after: error) }
   return 0

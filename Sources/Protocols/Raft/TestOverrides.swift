@@ -116,6 +116,10 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   case restoreIsNotRecorded
   /// A node obeys an order to remove data, although a later order to keep it has arrived first.
   case lateRemovalObeyed
+  /// A mirror takes over although the primary has gone on without it.
+  case outdatedMirrorPromoted
+  /// A deposed primary lets its frozen writes complete before it has ended its tasks.
+  case earlyResume
 
   // Bugs in releases and reboots.
 
@@ -141,6 +145,8 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   package static let ofData: [PlantedBug] = [
     .commitBeforeAdopt, .lateRemovalObeyed, .silenceCountsAsDeath, .changedCopyIsForgotten, .changeIgnoresStep,
   ]
+  /// The bugs found by the simulation of mirrors.
+  package static let ofMirrors: [PlantedBug] = [.outdatedMirrorPromoted, .earlyResume]
   /// The bugs found by the simulation of releases and reboots.
   package static let ofReleases: [PlantedBug] = [
     .finishedStepCollected, .stepNotAwaited, .silenceCountsAsFetched, .rebootIgnoresHealth,

@@ -17,7 +17,7 @@ public struct RegionMachine {
   /// Announced in the gossip tag `nomadd`. Members without it are Nomad servers and get none of our extensions.
   /// Raise it when the bytes of a snapshot change: only servers of one version compare their states. Also raise
   /// it for a new `ServerFeature`.
-  public static let protocolVersion = 9
+  public static let protocolVersion = 10
 
   public let configuration: RegionConfiguration
   /// The current time. The owner sets it before passing anything to the machine.

@@ -16,6 +16,8 @@ public enum ServerFeature: Sendable {
   case scalingHistory
   /// It keeps the stops and starts of an application apart from its releases.
   case releaseRecords
+  /// It stores the decisions about mirrored volumes, and as the leader it makes them.
+  case mirrors
 
   /// The oldest `RegionMachine.protocolVersion` that is released and has it. nomadd 0.2.0 has 7, and Nomad counts as 0.
   fileprivate var firstVersion: Int {
@@ -23,6 +25,7 @@ public enum ServerFeature: Sendable {
     case .signedIdentities, .alerts, .orderedGroups, .preparedReleases, .reboots: 7
     case .scalingHistory: 8
     case .releaseRecords: 9
+    case .mirrors: 10
     }
   }
 }

@@ -32,6 +32,7 @@ public struct ServerMachine {
   var acl = ACLService()
   var volumes = VolumeService()
   var volumeData = VolumeDataService()
+  var mirrors: MirrorService = MirrorService()
   var csi = CSIService()
   var traffic = TrafficArchiver()
   var images = ImageService()
@@ -224,6 +225,7 @@ public struct ServerMachine {
         || keyring.startQueuedWork(&core, &effects) || drainWatches(&effects) || serveFromBacklog(&effects)
       if worked || volumes.advance(&planning, &core, &effects) { continue }
       if volumeData.advance(volumes, &images, &planning, &core, &effects) { continue }
+      if mirrors.advance(volumes, &nodes, &images, &core, &effects) { continue }
       if reboots.advance(&nodes, &planning, &core, &effects) { continue }
       // All entries of this turn have been proposed, so they are replicated as one batch.
       if core.region.raft.hasUnsentProposals {

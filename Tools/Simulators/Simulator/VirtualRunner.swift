@@ -184,6 +184,11 @@ final class VirtualRunner {
     damaged.insert(id)
   }
 
+  /// Something else than the agent's task runner kills the task.
+  func kill(_ id: TaskID) {
+    if let process: Process = processes[id] { end(process, TaskExit(code: 137, signal: 9), after: .zero) }
+  }
+
   /// The faults are over, and what hung finishes.
   func heal() {
     faults = TaskFaults()

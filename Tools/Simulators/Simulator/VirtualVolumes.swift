@@ -45,6 +45,10 @@ final class VirtualVolumes {
   var answers: (SocketAddress) -> Bool = { _ in false }
   /// Called when an order has taken effect, and is not answered yet.
   var didPerform: (VolumeOrder) -> Void = { _ in }
+  /// By the volume's ID. In a scenario that sets it, these take the place of `homes`.
+  var mirrors: [String: VirtualMirror]?
+  /// A planted bug.
+  var resumesEarly: Bool = false
   /// The copies that are being made. A complete one has the ID of its operation as its receipt.
   private var copies: [String: (content: VolumeContent, receipt: String?)] = [:]
   private var workers: [String: Worker] = [:]
@@ -64,6 +68,10 @@ final class VirtualVolumes {
     switch directive.action {
     case .check: break
     case .delete: homes[volume.id] = nil
+    case .create where mirrors != nil:
+      guard mirror(of: volume.id).restore(isNew: directive.formerPath == nil) else { return .failure("it waits") }
+      volume.path = mirror(of: volume.id).observe().path
+      volume.bytes = volume.bytesMax
     case .create:
       if directive.formerPath == nil, homes[volume.id] == nil { homes[volume.id] = VolumeContent() }
       guard homes[volume.id] != nil else { return .failure("the volume's directory is missing") }
@@ -75,7 +83,9 @@ final class VirtualVolumes {
   func perform(_ order: VolumeOrder, completion: @escaping Completion) {
     simulation.afterDiskWork(on: agent) { [self] in
       let result = Result { () throws(NodeFailure) in try carryOut(order) }
-      if order.verb != .poll, order.verb != .write { simulation.note("\(agent.plan.name) is told to \(order.verb)") }
+      if ![.poll, .write, .mirror].contains(order.verb) {
+        simulation.note("\(agent.plan.name) is told to \(order.verb)")
+      }
       didPerform(order)
       completion(result)
     }
@@ -84,7 +94,16 @@ final class VirtualVolumes {
   private func carryOut(_ order: VolumeOrder) throws(NodeFailure) -> VolumeProgress {
     let id = order.volume.id
     switch order.verb {
+    case .inspect:
+      var progress: VolumeProgress = VolumeProgress()
+      progress.inspection = MirrorInspection()
+      progress.inspection?.freeBytes = 1 << 40
+      return progress
+    case .mirror: return try obey(order)
+    case .convert: throw .refused("this order is not simulated")
     case .backup, .restore, .measure, .send, .receive:
+      // Only the model of DRBD has the data of such a volume.
+      guard mirrors == nil else { throw .refused("this order is not simulated") }
       try start(order)
       return VolumeProgress()
     case .poll: return try proceed(worker(of: order))
@@ -110,6 +129,23 @@ final class VirtualVolumes {
       return VolumeProgress(order.volumes.map { replace($0.id, with: copies.removeValue(forKey: $0.id)?.content) })
     }
     return VolumeProgress()
+  }
+
+  private func mirror(of id: String) -> VirtualMirror {
+    let mirror: VirtualMirror = mirrors?[id] ?? VirtualMirror(agent, in: simulation)
+    mirrors?[id] = mirror
+    return mirror
+  }
+
+  private func obey(_ order: VolumeOrder) throws(NodeFailure) -> VolumeProgress {
+    let procedures: [MirrorProcedure] = zip(order.volumes, order.mirrorOrders).map { volume, own in
+      var procedure: MirrorProcedure = MirrorProcedure(mirror(of: volume.id), own)
+      procedure.resumesEarly = resumesEarly
+      return procedure
+    }
+    var progress: VolumeProgress = VolumeProgress()
+    do { progress.mirrorReport = try MirrorProcedure.run(procedures) } catch { throw .refused("\(error)") }
+    return progress
   }
 
   private func start(_ order: VolumeOrder) throws(NodeFailure) {

@@ -22,6 +22,7 @@ struct Stage: Sendable {
   static let tasks = Stage("tasks") { TaskScenario(seed: $0, plantedBug: $1) }
   static let reach = Stage("reach") { ReachScenario(seed: $0, plantedBug: $1) }
   static let data = Stage("data") { DataScenario(seed: $0, plantedBug: $1) }
+  static let mirrors: Stage = Stage("mirrors") { MirrorScenario(seed: $0, plantedBug: $1) }
   static let rollbacks = Stage("rollbacks") { RollbackScenario(seed: $0, plantedBug: $1) }
   static let releases = Stage("releases") { ReleaseScenario(seed: $0, plantedBug: $1) }
   static let accidents = Stage("accidents") { AccidentScenario(seed: $0, plantedBug: $1) }
@@ -39,7 +40,7 @@ struct Stage: Sendable {
     Stage("clocks") { seed, _ in ClockScenario(seed: seed) },
     Stage("secure") { seed, _ in SecureScenario(seed: seed) },
     Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, setup, accidents, reach, data, releases, rollbacks,
-    raft,
+    mirrors, raft,
   ]
 
   static let raft = Stage(name: "raft", emptyReport: .raft(SimulationReport())) { seed, plantedBug, trace in
@@ -55,6 +56,7 @@ struct Stage: Sendable {
   static func finding(_ plantedBug: PlantedBug) -> Stage {
     if PlantedBug.ofTasks.contains(plantedBug) { return tasks }
     if PlantedBug.ofData.contains(plantedBug) { return data }
+    if PlantedBug.ofMirrors.contains(plantedBug) { return mirrors }
     if PlantedBug.ofReleases.contains(plantedBug) { return releases }
     if PlantedBug.ofRollbacks.contains(plantedBug) { return rollbacks }
     if PlantedBug.ofAccidents.contains(plantedBug) { return accidents }

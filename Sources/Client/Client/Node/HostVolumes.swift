@@ -51,6 +51,8 @@ struct HostVolumes: Sendable {
   private var operations: [String: Operation] = [:]
   /// The IDs of the volumes that could not be restored. The node does not offer them.
   private var unrestored: Set<String> = []
+  /// The orders about mirrors that the I/O layer is obeying.
+  private var mirrorOrders: [RequestID: VolumeOrder] = [:]
   /// Whether the node must register again because its volumes have changed.
   var isChanged = false
 
@@ -87,6 +89,10 @@ struct HostVolumes: Sendable {
     else {
       return "the request names no volume"
     }
+    if let order, order.verb == .mirror {
+      guard order.mirrorOrders.count == order.volumes.count else { return "the request names no volume" }
+      mirrorOrders[request] = order
+    }
     if let order, order.verb != .adopt, order.verb != .retire { return pass(order, as: request, &core) }
     for one in order?.volumes ?? [volume] {
       if let other = operation(on: one.id), other.request != nil || other.due == nil {
@@ -119,7 +125,7 @@ struct HostVolumes: Sendable {
   /// Hands an order to the I/O layer, with the path that this node knows for the volume.
   private func pass(_ given: VolumeOrder, as request: RequestID, _ core: inout ClientCore) -> String? {
     var order = given
-    for (index, volume) in given.volumes.enumerated() where [.backup, .measure, .send].contains(order.verb) {
+    for (index, volume) in given.volumes.enumerated() where [.backup, .measure, .send, .convert].contains(order.verb) {
       let host = core.allocations.host
       // The servers know no path of a static volume, and this node no ID.
       let id = volume.path.isEmpty ? "" : volume.id
@@ -182,10 +188,11 @@ struct HostVolumes: Sendable {
     if let request { core.answer(request, outcome.answer, &effects) }
   }
 
-  /// Takes note of the I/O layer's answer to a request. Returns false unless that was to adopt or retire a directory.
+  /// Takes note of the I/O layer's answer to a request. Returns false unless that may have changed the node's volumes.
   mutating func finishOrder(
     _ request: RequestID, _ answer: ForwardAnswer, _ core: inout ClientCore, _ effects: inout Effects
   ) -> Bool {
+    if let order: VolumeOrder = mirrorOrders.removeValue(forKey: request) { return follow(order, answer, &core) }
     guard var volumes = operations.values.first(where: { $0.request == request })?.volumes else { return false }
     switch answer {
     case .error(let text): conclude(volumes[0].id, .failure(text), &core, &effects)
@@ -201,6 +208,24 @@ struct HostVolumes: Sendable {
       for companion in volumes.dropFirst() { store(companion, as: companion.id, &core) }
       conclude(volumes[0].id, .done(volumes[0]), &core, &effects)
     }
+    return true
+  }
+
+  /// The node offers a mirrored volume from when it has mounted that until it is told to serve it no longer.
+  private mutating func follow(_ order: VolumeOrder, _ answer: ForwardAnswer, _ core: inout ClientCore) -> Bool {
+    guard case .reply(let bytes) = answer,
+      let copies: [MirrorCopy] = (try? VolumeProgress(decoding: bytes.bytes))?.mirrorReport?.copies
+    else { return false }
+    let former: ([HostVolumeConfig], Set<String>) = (core.persisted.volumes, unrestored)
+    for (var volume, (role, copy)) in zip(order.volumes, zip(order.mirrorOrders.map(\.role), copies)) {
+      if let other: Operation = operation(on: volume.id), other.request != nil || other.due == nil { continue }
+      guard copy.isMounted || !role.serves else { continue }
+      operations[volume.id] = nil
+      volume.path = copy.path
+      store(role.serves ? volume : nil, as: volume.id, &core)
+    }
+    guard former != (core.persisted.volumes, unrestored) else { return false }
+    publish(&core)
     return true
   }
 

@@ -55,6 +55,7 @@ struct VolumeDirectories: Sendable {
 
   private func install(_ formerPath: String, wasImage: Bool) throws {
     guard !formerPath.isEmpty else { return }
+    defer { withholdIfMirrored() }
     let capacity = wasImage ? VolumeImage(directory: formerPath).capacity : nil
     guard unsafe rename(formerPath, wasImage ? image.directory : home) == 0 else {
       throw VolumeFailure(cannot: "rename \(formerPath)")
@@ -68,7 +69,10 @@ struct VolumeDirectories: Sendable {
   func adopt() throws -> VolumeProgress {
     let capacity = newImage.capacity
     let (source, target) = capacity == nil ? (copy, home) : (newImage.directory, image.directory)
-    defer { newImage.detach() }
+    defer {
+      newImage.detach()
+      withholdIfMirrored()
+    }
     if capacity != nil { try newImage.attach() }
     let former = current
     var progress = try retire(because: .replaced)
@@ -128,6 +132,8 @@ struct VolumeDirectories: Sendable {
   func retire(because reason: FormerCopy.Reason, abandonedAt: WallTime? = nil) throws -> VolumeProgress {
     var progress = VolumeProgress()
     progress.result = VolumeSnapshot()
+    // Only a file system that is mounted can tell its last write, and give its unused blocks back.
+    if try MirroredImage(existingIn: self)?.dissolve() == true { try image.mount() }
     guard FileTree.status(current) != nil else { return progress }
     let isImage = image.exists
     if let abandonedAt {
@@ -174,6 +180,7 @@ struct VolumeDirectories: Sendable {
   func erase() throws {
     let copies: FormerCopies = FormerCopies(in: parent)
     for copy in copies.all where copy.volumeID == id || copy.name == id { copies.erase(copy) }
+    _ = try MirroredImage(existingIn: self)?.dissolve()
     image.remove()
     HostSystem.removeTree(home)
     for path in [image.directory, home] where FileTree.status(path) != nil {

@@ -2,6 +2,7 @@ import Base
 import Client
 import Glibc
 import Reactor
+import Workload
 
 /// A volume with a capacity: XFS in a file whose space is reserved on the host. Its methods block, and can be repeated.
 ///
@@ -20,7 +21,7 @@ public struct VolumeImage: Sendable {
   var clones: String { mountPoint + "/clones" }
   /// Takes up what the file system offers beyond the capacity. Not every kernel has XFS's quotas.
   private var padding: String { mountPoint + "/padding" }
-  private var capacityFile: String { directory + "/capacity" }
+  var capacityFile: String { directory + "/capacity" }
 
   var exists: Bool { FileTree.isDirectory(directory) }
   /// In bytes; nil until `limit` has succeeded.
@@ -33,10 +34,10 @@ public struct VolumeImage: Sendable {
     return VolumeImage(directory: String(path.dropLast("/mount/data".count))).capacity.map { UInt64(clamping: $0) }
   }
 
-  /// The size of the file, with room for XFS's log and metadata. `mkfs.xfs` makes nothing below 300 MiB.
+  /// The size of the file.
   static func fileBytes(for capacity: Int64) throws -> Int64 {
     guard capacities.contains(capacity) else { throw VolumeFailure("a capacity must be from 1MiB to 1PiB; change it") }
-    return max(300, (capacity + capacity / 32) >> 20 + 128) << 20
+    return HostVolumeConfig.imageBytes(for: capacity)
   }
 
   /// Replaces whatever is there with an empty file system, which is mounted, but neither reserved nor limited.
@@ -55,10 +56,11 @@ public struct VolumeImage: Sendable {
 
   /// `mount` reuses the file's loop device if a container still holds it, and frees the device after its last use.
   func mount() throws {
-    guard !isMounted else { return }
-    try Self.run(
-      ["mount", "--no-mtab", "-t", "xfs", "-o", "loop", file, mountPoint],
-      remedy: "check that the host has loop devices and XFS ('modprobe -a loop xfs')")
+    if !isMounted {
+      try Self.run(
+        ["mount", "--no-mtab", "-t", "xfs", "-o", "loop", file, mountPoint],
+        remedy: "check that the host has loop devices and XFS ('modprobe -a loop xfs')")
+    }
     // Each mount keeps 5% of the blocks for XFS itself, up to this number. A small volume that has grown would
     // otherwise lose up to 20 MiB at the next boot, which is all that a failure here costs.
     ProgramCall(["xfs_io", "-x", "-c", "resblks 8192", mountPoint])
@@ -96,12 +98,17 @@ public struct VolumeImage: Sendable {
       ["fallocate", "--length", "\(bytes)", file], remedy: "free disk space, and keep the volumes on ext4 or XFS")
   }
 
-  /// Works while tasks use the volume.
-  func grow(to capacity: Int64) throws {
+  /// Works while tasks use the volume. `mirrored` is for this capacity.
+  func grow(to capacity: Int64, _ mirrored: MirroredImage? = nil) throws {
     try ProgramCall.require("xfs_growfs", package: "xfsprogs")
-    guard let device else { throw VolumeFailure(cannot: "find the loop device of \(file)") }
-    try reserve(for: capacity)
-    try Self.run(["losetup", "--set-capacity", "/dev/\(device)"])
+    if let mirrored {
+      // The file system stays frozen until the leader's next order, which needs the lock.
+      try VolumeDirectories.lockingMirrors(of: [mirrored.directories], mirrored.growDevice)
+    } else {
+      guard let device else { throw VolumeFailure(cannot: "find the loop device of \(file)") }
+      try reserve(for: capacity)
+      try Self.run(["losetup", "--set-capacity", "/dev/\(device)"])
+    }
     try Self.run(["xfs_growfs", "-d", mountPoint])
     try limit(to: capacity)
   }

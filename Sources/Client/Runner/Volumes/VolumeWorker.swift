@@ -69,7 +69,8 @@ public struct VolumeWorker {
 
   private func work() throws -> [VolumeSnapshot] {
     guard HostSystem.enterOwnMounts() else { throw VolumeFailure("copying a volume needs an agent that runs as root") }
-    let scratch = try VolumeScratch(directories, resumes: order.verb == .receive, check: Self.requireAgent)
+    let resumes: Bool = order.verb == .receive || order.verb == .convert
+    let scratch = try VolumeScratch(directories, resumes: resumes, check: Self.requireAgent)
     var keepsCopy = false
     defer { scratch.close(keepingCopy: keepsCopy) }
     if order.verb != .restore { try ProgramCall.require("rsync") }
@@ -88,14 +89,15 @@ public struct VolumeWorker {
     case .send:
       let source = try scratch.openSource(order.volume.path)
       try yieldingWhileTasksRun { try sender.send(order.pass, from: source.view, since: order.snapshot.time) }
-    case .receive, .restore:
-      do { try yieldingWhileTasksRun { try fetch(scratch.room) } } catch {
+    case .receive, .restore, .convert:
+      do { try yieldingWhileTasksRun { try fetch(scratch) } } catch {
         // A repeated move builds on what has arrived, unless that crowds the disk.
         keepsCopy = try order.verb == .receive && scratch.room.fits(DiskRoom.reservedBytes)
         throw error
       }
       keepsCopy = true
-    case .poll, .write, .cancel, .adopt, .retire, .probe: throw VolumeFailure("the agent serves this order itself")
+    case .poll, .write, .cancel, .adopt, .retire, .probe, .inspect, .mirror:
+      throw VolumeFailure("the agent serves this order itself")
     }
     return [VolumeSnapshot()]
   }
@@ -142,7 +144,8 @@ public struct VolumeWorker {
     throw VolumeFailure("a task cannot be paused, because it is still starting or has no cgroup; try again later")
   }
 
-  private func fetch(_ room: DiskRoom) throws {
+  private func fetch(_ scratch: VolumeScratch) throws {
+    let room: DiskRoom = scratch.room
     let rsync = Rsync(scratch: directories.scratch) {
       try Self.requireAgent()
       try room.require(0, for: "the volume's copy")
@@ -160,6 +163,9 @@ public struct VolumeWorker {
         let purpose = "the volume's copy, whose sparse files restic before 0.15 fills in,"
         if image == nil, bytes > order.snapshot.bytes { try room.require(bytes, for: purpose) }
       }
+    } else if order.verb == .convert {
+      let source: String = try scratch.openSource(order.volume.path).view
+      try rsync.copy(order.pass, from: source, to: parent + "/data", since: order.snapshot.time)
     } else {
       try rsync.receive(order.pass, announcement: Self.receiveLine(), into: parent + "/data")
     }

@@ -232,7 +232,7 @@ public final class VolumeWorkers {
     let id = order.volume.id
     // The copies of an operation's first volumes must outlast the work on its last.
     let related = links.values.map(\.order).filter { $0.operation == order.operation } + [order]
-    for id in Set(related.flatMap(\.volumes).map(\.id)) { scheduleSweep(of: id) }
+    for id in Set(related.flatMap(\.volumes).map(\.id)) where order.verb != .mirror { scheduleSweep(of: id) }
     switch order.verb {
     case .poll, .write, .cancel:
       guard let link = links[id], link.order.operation == order.operation, link.order.step == order.step else {
@@ -249,25 +249,15 @@ public final class VolumeWorkers {
         progress.answeringAddress = $0?.description ?? ""
         completion(.success(progress))
       }
-    case .adopt, .retire:
-      let directories = VolumeDirectories(parent: directory, id: id)
-      let change = VolumeSwitch(parent: directory, operation: order.operation, ids: order.volumes.map(\.id))
-      loop.submitWork(
-        in: .disk,
-        { () -> Result<VolumeProgress, NodeFailure> in
-          do {
-            if order.verb == .retire {
-              return .success(try directories.retire(because: .left, abandonedAt: order.abandonedAt))
-            }
-            guard let copy: FormerCopy = FormerCopy(name: order.formerCopy) else { return .success(try change.run()) }
-            return .success(try directories.revive(copy, wasImage: order.volume.bytes > 0))
-          } catch {
-            return .failure(.refused("\(error)"))
-          }
-        }, completion: completion)
-    case .backup, .restore, .measure, .send, .receive:
+    case .adopt, .retire, .mirror, .inspect:
+      loop.submitWork(in: order.effect == nil ? .host : .disk) { [directory] in
+        Result { try Self.change(directory, by: order) }.mapError { NodeFailure.refused("\($0)") }
+      } completion: {
+        completion($0)
+      }
+    case .backup, .restore, .measure, .send, .receive, .convert:
       // The leader stops the tasks that write, but it does not know of their copies.
-      if order.verb == .send, runner.copies.count(in: writers(order.volume.path)) > 0 {
+      if [.send, .convert].contains(order.verb), runner.copies.count(in: writers(order.volume.path)) > 0 {
         return completion(.failure(.refused("a 'nomad exec -new' uses the volume; end it, and try again")))
       }
       let ids = order.volumes.map(\.id)
@@ -284,6 +274,21 @@ public final class VolumeWorkers {
         completion(.failure(.refused("\(error)")))
       }
     }
+  }
+
+  /// Serves the orders that need no worker. Blocks.
+  private static func change(_ parent: String, by order: VolumeOrder) throws -> VolumeProgress {
+    if order.verb == .mirror || order.verb == .inspect { return try MirrorWork.perform(order, in: parent) }
+    let all: [VolumeDirectories] = order.volumes.map { VolumeDirectories(parent: parent, id: $0.id) }
+    let progress: VolumeProgress? = try VolumeDirectories.lockingMirrors(of: all) {
+      if order.verb == .retire { return try all[0].retire(because: .left, abandonedAt: order.abandonedAt) }
+      guard let copy: FormerCopy = FormerCopy(name: order.formerCopy) else {
+        return try VolumeSwitch(parent: parent, operation: order.operation, ids: all.map(\.id)).run()
+      }
+      return try all[0].revive(copy, wasImage: order.volume.bytes > 0)
+    }
+    guard let progress else { throw VolumeFailure(cannot: "lock the volume") }
+    return progress
   }
 
   /// Completes a switch of volumes during which the agent has died. Call it before any task starts. Blocks.

@@ -180,7 +180,8 @@ public struct TimelineScan: Sendable {
       let eventIndex = max(event.createIndex, node.createIndex)
       guard eventIndex > index else { continue }
       let time = event.time.wall
-      let text = Self.nodeEvents[event.message] ?? "reported: \(event.message)".forTimeline
+      let own: String = event.subsystem == NodeEvent.mirror ? event.message : "reported: \(event.message)"
+      let text = Self.nodeEvents[event.message] ?? own.forTimeline
       let key = "node/\(node.id)/\(eventIndex)/\(text.checksum)"
       var entry = TimelineEntry(.node, key: key, at: time.unixMilliseconds, scope: TimelineEntry.Scope.nodes)
       entry.subject = node.name.forTimeline

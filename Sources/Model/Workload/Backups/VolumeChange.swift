@@ -6,6 +6,8 @@ public struct VolumeChange: Record, Hashable, Sendable {
   /// `include` and `exclude` concern the schedule. `retire`, `find`, `prune` and `survey` are the leader's own.
   public enum Action: String, WireEnum, Sendable {
     case backup, move, restore, include, exclude, retire, prune
+    /// These give all volumes of the `application` a second copy on `nodeID`, and end that.
+    case mirror, unmirror
     /// Makes the record name the node that has the volume, after the state has gone back to before a move.
     case find
     /// Compares the records with the repository.
@@ -38,11 +40,14 @@ public struct VolumeChange: Record, Hashable, Sendable {
   public var companions: [String] = []
   /// Relative to the volume's top.
   public var path = ""
-  /// A move or a restore neither waits for its turn, nor for a node that is down to stop answering.
+  /// A move or a restore neither waits for its turn, nor for a node that is down to stop answering. A mirror gets
+  /// another node than its present one.
   public var isForced = false
   /// Restores this `FormerCopy` on the node, and no snapshot.
   public var formerCopy: String = ""
   public var afterwards: Afterwards = .nothing
+  /// For `mirror` and `unmirror`: the ID of a job that asks for the volume.
+  public var application: String = ""
 
   /// The limit on the volumes of one change.
   public static let volumesMax = 32
@@ -67,6 +72,7 @@ public struct VolumeChange: Record, Hashable, Sendable {
     field("IsForced", &isForced, .sparse)
     field("FormerCopy", &formerCopy, .sparse)
     field("Afterwards", &afterwards, .sparse)
+    field("Application", &application, .sparse)
   }
 }
 

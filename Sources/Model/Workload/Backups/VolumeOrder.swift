@@ -13,6 +13,8 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   public enum Verb: String, WireEnum, Sendable {
     /// These start a worker process, and are answered at once.
     case backup, restore, measure, send, receive
+    /// Like `send` and `receive` in one: copies a plain folder into a volume with a capacity on the same node.
+    case convert
     /// These address the worker of `step`. The oldest poll is answered when there is news, or after a second.
     case poll, write, cancel
     /// Makes the copy that this operation has restored or received the volume's directory.
@@ -21,6 +23,10 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
     case retire
     /// Tries to connect to `addresses`.
     case probe
+    /// Fails unless the node can keep a mirror, and measures its room and the way to `addresses`.
+    case inspect
+    /// Obeys `mirrorOrders`.
+    case mirror
   }
 
   /// One of the three runs of rsync that make a copy.
@@ -62,6 +68,8 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   public var orderedAt: WallTime?
   /// For `probe`: the ways to another node, each as `HOST:PORT`.
   public var addresses: [String] = []
+  /// For `mirror`: one for each of `volumes`.
+  public var mirrorOrders: [MirrorOrder] = []
 
   /// Marks a client that knows `probe`, and puts the chunks of a copy in order.
   public static let probeAttribute = NodeAttribute("nomadd.probes", "1")
@@ -94,6 +102,7 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
     field("AbandonedAt", &abandonedAt, .sparse)
     field("OrderedAt", &orderedAt, .sparse)
     field("Addresses", &addresses, .sparse)
+    field("MirrorOrders", &mirrorOrders, .sparse)
   }
 }
 
@@ -119,6 +128,10 @@ public struct VolumeProgress: Record, Hashable, Sendable {
   public var lastWrite: WallTime?
   /// After `probe`: an address that has answered; empty if none has.
   public var answeringAddress = ""
+  /// After `inspect`.
+  public var inspection: MirrorInspection?
+  /// After `mirror`.
+  public var mirrorReport: MirrorReport?
   private var companions: [Companion] = []
 
   private struct Companion: Record, Hashable, Sendable {
@@ -161,6 +174,8 @@ public struct VolumeProgress: Record, Hashable, Sendable {
     field("HasChanged", &hasChanged, .sparse)
     field("LastWrite", &lastWrite, .sparse)
     field("AnsweringAddress", &answeringAddress, .sparse)
+    field("Inspection", &inspection, .sparse)
+    field("MirrorReport", &mirrorReport, .sparse)
     field("Path", &path)
     field("FormerPath", &formerPath)
   }

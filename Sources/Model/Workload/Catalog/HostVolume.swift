@@ -63,6 +63,8 @@ public struct HostVolume: Record, Hashable, Sendable {
   public var config = HostVolumeConfig()
   /// nomadd only: the ID of the job for which `nomad deploy` has made the volume. It never changes.
   public var application: String = ""
+  /// nomadd only: nil unless the volume has ever been mirrored.
+  public var mirror: VolumeMirror?
   /// The pool of the volume's node; in a request, the pool from which to choose a node.
   public var nodePool = ""
   /// The constraints that a node must meet for the volume to be created on it.
@@ -88,6 +90,7 @@ public struct HostVolume: Record, Hashable, Sendable {
     field("CreateTime", &createTime)
     field.embed(&indexes)
     field.embed(&config)
+    field("Mirror", &mirror, .omitEmpty)
     field("ModifyTime", &modifyTime)
     field("NodePool", &nodePool)
     field("RequestedCapabilities", &capabilities)
@@ -209,6 +212,12 @@ public struct VolumeClaim: Record, Hashable, Sendable {
     field("VolumeID", &volumeID)
     field("VolumeName", &volumeName)
   }
+}
+
+extension HostVolumeConfig {
+  /// The size of the file that holds a volume of this capacity, with room for XFS's log and metadata. `mkfs.xfs` makes
+  /// nothing below 300 MiB.
+  public static func imageBytes(for capacity: Int64) -> Int64 { max(300, (capacity + capacity / 32) >> 20 + 128) << 20 }
 }
 
 extension VolumeRequest {

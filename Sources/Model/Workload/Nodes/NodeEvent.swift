@@ -37,6 +37,8 @@ public struct NodeEvent: Record, Hashable, Sendable {
   public static let cluster = "Cluster"
   /// The subsystem of events about drains.
   public static let drain = "Drain"
+  /// The subsystem of events about mirrored volumes, whose messages continue the node's name. nomadd only.
+  public static let mirror: String = "Mirror"
 
   /// The message for a node's first registration.
   public static let registered = "Node registered"

@@ -6,12 +6,15 @@ public struct VolumeUpsert: Record, Sendable {
   public var volume: HostVolume?
   /// Only in an entry: further volumes of the same node and namespace, which switch with `volume`. nomadd only.
   public var companions: [HostVolume] = []
+  /// Only in an entry: it is a decision about their mirrors, and changes nothing else. nomadd only.
+  public var changesOnlyMirror: Bool = false
 
   public init() {}
   /// The entry for a volume that its node has made.
   public init(_ volume: HostVolume) { self.volume = volume }
 
   public mutating func declare(_ field: inout Fields) {
+    field("ChangesOnlyMirror", &changesOnlyMirror, .omitEmpty)
     field("Companions", &companions, .omitEmpty)
     field("Volume", &volume)
   }

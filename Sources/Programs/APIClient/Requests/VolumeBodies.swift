@@ -13,6 +13,7 @@ package enum RepositoryField: String, BodyField {
 package enum VolumeChangeField: String, BodyField {
   case formerCopy = "FormerCopy"
   case afterwards = "Afterwards"
+  case application = "Application"
   case action = "Action"
   case volumeID = "VolumeID"
   case nodeID = "NodeID"

@@ -145,6 +145,7 @@ enum FlagName: String, CustomStringConvertible {
   case noMerge = "no-merge"
   case noShutdownDelay = "no-shutdown-delay"
   case now
+  case off
   case only
   case oidcCallbackAddr = "oidc-callback-addr"
   case onError = "on-error"

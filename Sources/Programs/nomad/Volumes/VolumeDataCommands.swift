@@ -3,7 +3,7 @@ import Flags
 import HTTP
 import Workload
 
-/// `nomad volume move`, `restore` and `backup`.
+/// `nomad volume move`, `mirror`, `restore` and `backup`.
 enum VolumeDataCommands {
   static var all: [Subcommand] {
     [
@@ -15,6 +15,16 @@ enum VolumeDataCommands {
           + "The move goes on after Ctrl-C. To cancel it, move the volume to the host that it is on.",
         options: [only, Option(.force, help: "Do not wait for a release. Use a copy that the host has already.")],
         run: move),
+      command(
+        "mirror", "Keep an application's volumes on a second host, which takes over", "<application> [<node>]", 1...2,
+        "Error mirroring",
+        help: "Keeps a second copy of all the application's volumes, with every write. If their host is lost, the\n"
+          + "application goes on there. It is stopped for some seconds when the mirror begins or ends.\n"
+          + "The first copy goes on after Ctrl-C. Repeat the command to follow it, or to name another host.",
+        options: [
+          Option(.off, help: "End the mirror, and delete the second copy."),
+          Option(.detach, help: "Do not wait for the first copy."),
+        ], run: VolumeMirrorCommand.run),
       command(
         "restore", "Restore a volume from a backup or a former copy", "<volume or copy>...", 1...Int.max,
         "Error restoring volume",

@@ -77,6 +77,7 @@ struct VolumeStatusCommand {
     if kind == .host {
       pairs.insert(("Capacity", binarySize(volume.capacityBytes)), at: pairs.count - 1)
       pairs.append(("Host Path", volume.hostPath))
+      if let text: String = volume.mirrorText { pairs.append(("Mirror", text)) }
     }
     call.console.print(keyValues(pairs))
     if volume.pluginID == "mkdir", volume.capacityBytes == 0, volume.requestedCapacityMaxBytes > 0 {

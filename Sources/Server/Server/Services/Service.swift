@@ -81,6 +81,9 @@ extension ServerMachine {
     visit(
       { $0.volumeData.deadline($0.core) },
       { server, event, effects in server.volumeData.handle(event, &server.core, &effects) })
+    visit(
+      { $0.mirrors.deadline($0.core) },
+      { server, event, effects in server.mirrors.handle(event, &server.core, &effects) })
     visit({ $0.csi.deadline($0.core) }, { server, event, effects in server.csi.handle(event, &server.core, &effects) })
     visit(
       { $0.images.deadline($0.core) },

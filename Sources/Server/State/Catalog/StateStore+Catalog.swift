@@ -47,8 +47,13 @@ extension StateStore {
       rootKeysChanged(&change)
     case .hostVolumeUpsert:
       let message = try VolumeUpsert(decoding: body)
+      let posted: [HostVolume] = message.companions + [message.volume ?? HostVolume()]
+      let volumes: [HostVolume] = posted.compactMap {
+        $0.stored(over: hostVolume($0.key), onlyMirror: message.changesOnlyMirror)
+      }
+      guard volumes.count == posted.count else { return .failed(.refused("its mirror has changed; try again")) }
       // They have one node and one namespace, so all have the same result.
-      return (message.companions + [message.volume ?? HostVolume()]).map { upsertVolume($0, &change) }.last
+      return volumes.map { upsertVolume($0, &change) }.last
     case .hostVolumeDelete:
       let message = try VolumeDeletion(decoding: body)
       removeVolume(ScopedName(message.volumeID, in: message.namespace), &change)

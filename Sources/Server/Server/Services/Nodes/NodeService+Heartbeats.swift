@@ -116,7 +116,7 @@ extension NodeService {
     }
   }
 
-  private mutating func declareDown(_ id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func declareDown(_ id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
     livenessTracker.clearOverdue(id)
     let wall = core.now.wall
     let mayReturn = core.replica.state.allocations(on: id).contains { $0.isWithinLostAfter(at: wall) }

@@ -146,6 +146,9 @@ struct RebootStep {
         "Waiting for \(job) to be healthy",
         orStop: "\(job) has fewer healthy instances than before, so \(node.name) was not rebooted")
     }
+    if let set: MirrorSet = MirrorSet.all(in: state).first(where: { $0.primary == node.id && $0.mayLeave(in: state) }) {
+      return wait("Switching \(set.job.label) to its mirror", orStop: "\(set.job.label) has not switched to its mirror")
+    }
     let groups = Evacuation(of: node.id, snapshot).groups
     let moving = groups.filter { !$0.movable.isEmpty }
     if !moving.isEmpty {

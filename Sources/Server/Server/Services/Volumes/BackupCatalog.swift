@@ -156,6 +156,9 @@ extension VolumeBackupObservations {
         if let node = (try? NodeID(copy.nodeID)).flatMap(state.node) { add(copy, of: history, on: node) }
       }
     }
+    for set in MirrorSet.all(in: state) where rights.allows(.hostVolumeRead, in: set.job.namespace) {
+      if let diagnostic: Diagnostic = set.diagnostic(in: state) { add(diagnostic) }
+    }
     let restored = histories.filter { $0.stepsUndoneAt != nil && $0.isVisible(with: rights) }
     for job in restored.map(\.volume).writers(in: state) {
       // A record that cannot be read has a diagnostic of its own.
@@ -175,7 +178,7 @@ extension HostVolume {
   /// The ready nodes that offer the volume, if the node of its record is down or has stopped offering it.
   func strayHolders(in state: StateStore) -> [Node] {
     let status = node.flatMap(state.status(ofNode:)) ?? Node.down
-    guard status == Node.down || self.state == HostVolume.unavailable else { return [] }
+    guard status == Node.down || self.state == HostVolume.unavailable, wantedMirror == nil else { return [] }
     var holders: [Node] = []
     state.forEachNode { if $0.status == Node.ready, $0.volumeIDs[config.name] == config.id { holders.append($0) } }
     return holders

@@ -40,6 +40,10 @@ struct BackupSchedule {
   /// The most urgent first. `isBackingUp` defers the upload of the state, so that one serves a whole round of backups.
   mutating func duties(_ catalog: BackupCatalog, isReadOnly: Bool, isBackingUp: Bool, at now: Moment) -> [Duty] {
     var duties = Self.findings(in: catalog.state)
+    for set in MirrorSet.all(in: catalog.state) {
+      guard let change: VolumeChange = set.repair(in: catalog.state, at: now.wall) else { continue }
+      duties.append(Duty(change: change, node: set.primary, pause: .minutes(1), mayWait: true))
+    }
     if BackupCatalog.isUsed(in: catalog.state) { duties += Self.retirements(in: catalog.state) }
     if let repository = catalog.repository {
       let histories = isReadOnly ? [] : catalog.histories()
@@ -112,7 +116,8 @@ struct BackupSchedule {
       guard change == Self.upload, isManual else { break }
       requestSurvey()
       if hasPruneFailed { pauses[Self.prune] = nil }
-    case (.move, true), (.restore, true), (.find, true), (.include, true), (.exclude, true):
+    case (.move, true), (.restore, true), (.find, true), (.include, true), (.exclude, true), (.mirror, true),
+      (.unmirror, true):
       (isUploadDue, hasMoved) = (true, true)
     case (.prune, _):
       hasPruneFailed = !succeeded
@@ -151,14 +156,15 @@ struct BackupSchedule {
 
   /// The copies on other nodes than a volume's own. That node must offer the volume, so the only copy is never retired.
   private static func retirements(in state: StateStore) -> [Duty] {
-    var homes: [String: NodeID] = [:]
+    var homes: [String: [String]] = [:]
     for volume in state.hostVolumes where volume.state == HostVolume.ready && isOnReadyNode(volume, state) {
-      homes[volume.config.id] = volume.node
+      // A deposed primary gets the orders of a mirror instead.
+      homes[volume.config.id] = [volume.config.nodeID] + (volume.mirror.map { [$0.nodeID] + $0.formerNodeIDs } ?? [])
     }
     var duties: [Duty] = []
     state.forEachNode { node in
       for id in node.volumeIDs.values where node.status == Node.ready {
-        guard let home = homes[id], home != node.id else { continue }
+        guard homes[id]?.contains("\(node.id)") == false else { continue }
         var change = VolumeChange(.retire, of: id)
         change.nodeID = "\(node.id)"
         duties.append(Duty(change: change, node: node.id, pause: .seconds(30)))

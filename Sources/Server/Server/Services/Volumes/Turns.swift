@@ -40,7 +40,7 @@ struct Turns {
 
   /// The volumes in use that the change would disturb. A restore under a new name disturbs none.
   private func volumes(of change: VolumeChange) -> [HostVolume] {
-    guard [.backup, .move, .restore].contains(change.action), !change.isForced, change.name.isEmpty else { return [] }
+    guard change.action.disturbsTasks, !change.isForced, change.name.isEmpty else { return [] }
     return state.hostVolumes.filter { change.volumeIDs.contains($0.config.id) && isReady($0.node) }
   }
 
@@ -89,7 +89,7 @@ struct Turns {
   }
 
   private func change(of volumes: [HostVolume], among activities: [VolumeActivity]) -> String? {
-    for activity in activities where [.backup, .move, .restore].contains(activity.change.action) {
+    for activity in activities where activity.change.action.disturbsTasks {
       guard let volume = volumes.first(where: { activity.change.volumeIDs.contains($0.config.id) }) else { continue }
       return "the \(activity.change.action.rawValue) of \(volume.config.name)"
     }
@@ -104,4 +104,8 @@ struct Turns {
   }
 
   private func isReady(_ node: NodeID?) -> Bool { node.flatMap(state.status(ofNode:)) == Node.ready }
+}
+
+extension VolumeChange.Action {
+  fileprivate var disturbsTasks: Bool { [.backup, .move, .restore, .mirror, .unmirror].contains(self) }
 }

@@ -24,6 +24,7 @@ struct VolumeAdmitter {
     volume.indexes = RecordIndexes()
     volume.allocations = Encoded()
     volume.config.isErased = false
+    volume.mirror = nil
     volume.createTime = query.now
     volume.modifyTime = query.now
     try RequestError.checkSize(volume.packed.count, of: "the volume", limit: 16 << 10)

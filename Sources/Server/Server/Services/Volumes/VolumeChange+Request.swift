@@ -18,6 +18,9 @@ extension VolumeChange {
     }
     try resolveCompanions(catalog)
     if action != .restore, !formerCopy.isEmpty { throw RequestError.invalid("only a restore takes a former copy") }
+    guard action != .mirror || (1...512).contains(application.utf8.count) else {
+      throw RequestError.invalid("a mirror needs the name of its application")
+    }
     guard afterwards != .nothing else { return }
     // The leader will act without the caller, so it is now that the caller must be allowed to.
     try query.caller.require(.namespace([.submitJob]), on: .init(namespace: query.namespace))
@@ -73,7 +76,7 @@ extension VolumeChange {
       var copy = history.volume
       copy.config.name = name
       try VolumeAdmitter(query: query, method: .hostVolumeCreate).requireName(of: copy)
-    case .move, .restore, .exclude:
+    case .move, .restore, .exclude, .mirror, .unmirror:
       try query.caller.require(.namespace([.hostVolumeDelete]), on: .init(namespace: query.namespace))
     }
   }

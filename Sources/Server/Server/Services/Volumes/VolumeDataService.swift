@@ -117,6 +117,15 @@ struct VolumeDataService: Service {
     throw .invalid("\(other.gossipName) runs Nomad; backups and moves of volumes need nomadd on all servers")
   }
 
+  /// With fewer than three servers, the loss of one host can leave nobody to decide which copy goes on.
+  private static func requireArbiter(_ core: ServerCore) throws(RequestError) {
+    let voters: Int = core.region.raft.configuration.servers.count(where: \.isVoter)
+    guard voters >= 3 else { throw .invalid("a mirror needs three servers to decide, and the cluster has \(voters)") }
+    guard let old: ServerEntry = core.region.directory.local.first(where: { $0.status != .left && !$0.supports(.mirrors) })
+    else { return }
+    throw .invalid("the server \(old.gossipName) is too old for mirrors; upgrade its nomadd")
+  }
+
   // MARK: Filling the queue
 
   /// `Nomadd.ChangeVolume`. It is answered when the change is queued.
@@ -127,6 +136,7 @@ struct VolumeDataService: Service {
     let catalog = BackupCatalog(query.state)
     let change = try VolumeChange(requested: query, catalog, using: &effects.random).withCompanions(catalog)
     try Self.requireOwnServers(core)
+    if change.action == .mirror { try Self.requireArbiter(core) }
     // This plan only refuses an impossible change early. The one that runs is made when the change's turn comes, and
     // a reboot makes it look impossible until then.
     let outcome = Result { try VolumePlan(change, catalog, newID: "new", at: query.now) }
@@ -360,7 +370,8 @@ struct VolumeDataService: Service {
     case .backup: (history.failure, history.isFailurePublic) = (activity.failure, activity.isFailurePublic)
     case .prune: history.pruneFailure = activity.failure
     case .survey: history.findings.failure = activity.failure
-    case .move, .restore, .include, .exclude, .retire, .find, .takeOver, .listFiles, .readFile: return
+    case .move, .restore, .include, .exclude, .retire, .find, .takeOver, .listFiles, .readFile, .mirror, .unmirror:
+      return
     }
     try OwnTables.histories.write(history, id: history.id, &core, &effects)
   }

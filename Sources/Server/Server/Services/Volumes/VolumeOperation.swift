@@ -2,7 +2,6 @@ import Base
 import RPC
 import Raft
 import Region
-import Scheduler
 import State
 import Wire
 import Workload
@@ -19,6 +18,8 @@ struct VolumeOperation {
     case images([ImageFetch], isCalling: Bool)
     /// The call that the target has yet to get.
     case probe(VolumeOrder, SilentNode)
+    case choice(MirrorChoice)
+    case mirror(until: Instant)
     case plans(batch: UInt64?)
     case users(until: Instant, repeatAt: Instant)
     case turn(until: Instant, askAt: Instant)
@@ -54,6 +55,7 @@ struct VolumeOperation {
   /// How long it waits for tasks to stop, and for its turn. A node keeps an unfinished copy a little longer.
   private static let stopTimeout = Interval.minutes(15)
   private static let stopRepetition = Interval.seconds(3)
+  private static let mirrorTimeout: Interval = .minutes(2)
 
   /// `isManual`: a user has asked for the change.
   init(_ activity: VolumeActivity, _ plan: VolumePlan, by origin: StateOrigin, isManual: Bool, at now: WallTime) {
@@ -89,9 +91,11 @@ struct VolumeOperation {
         if case .nothing = wait { wait = try begin(plan.steps[position], &planning, &core, &effects) }
         guard try isOver(planning, &core, &effects) else { return }
         try finish(plan.steps[position], &core, &effects)
-        if plan.steps[position] == .commit {
+        if position == plan.steps.lastIndex(where: { $0 == .commit || $0 == .awaitMirror }) {
           release(&planning, &core, &effects)
-          if activity.change.action == .restore { retryFailedInstances(&core, &effects) }
+          if activity.change.action == .restore {
+            VolumeUsers(of: plan.parts.map(\.target), in: core.replica.state).retryFailedInstances(&core, &effects)
+          }
         }
         part = plan.steps[position].isPerVolume ? (part + 1) % plan.parts.count : 0
         if part == 0 { position += 1 }
@@ -136,7 +140,19 @@ struct VolumeOperation {
       let name = if case .copy(let pass) = step { "copy-\(pass)" } else { "\(step)" }
       effects.log.log(.info, "nomad.volumes", "starting a step", ["volume_id": plan[part].history.id, "step": name])
     }
+    if step.isPerVolume, !plan[part].needsWork { return .tool(.success(.done)) }
     switch step {
+    case .chooseMirror:
+      activity.text = "Looking for the second host"
+      return .choice(try MirrorChoice(for: plan, activity.change, core))
+    case .convert(let pass):
+      return work([.convert], pass == .live ? "Giving it a capacity while its tasks run" : "Copying the rest", pass: pass)
+    case .handOver:
+      try plan.handOver(&core, &effects)
+      return .entry(nil)
+    case .awaitMirror:
+      activity.text = "Switching"
+      return .mirror(until: core.now.instant + Self.mirrorTimeout)
     case .backup:
       versions = plan.parts.map { $0.target.releasedVersion(in: core.replica.state) }
       return work([.backup], "Backing up")
@@ -163,10 +179,11 @@ struct VolumeOperation {
     case .stop:
       activity.text = "Stopping its tasks"
       try plan.requireStoppableUsers(core.replica.state)
-      stopUsers(&core, &effects)
+      plan.users(core.replica.state).stop(&core, &effects)
       return .users(until: core.now.instant + Self.stopTimeout, repeatAt: core.now.instant + Self.stopRepetition)
     case .commit:
       for index in plan.parts.indices { plan[index].target.modifyTime = core.now.wall }
+      try plan.decideMirrors(for: activity.change, core.replica.state, at: core.now.wall)
       var upsert = VolumeUpsert(plan.target)
       upsert.companions = plan.parts.dropFirst().map(\.target)
       core.proposeInternal(try core.entry(.hostVolumeUpsert, upsert), &effects)
@@ -263,10 +280,11 @@ struct VolumeOperation {
     activity.text = text + (isPerVolume && plan.parts.count > 1 ? " (\(plan[part].target.config.name))" : "")
     let orders = verbs.map { verb in
       var order = VolumeOrder()
-      let isOnTarget = [.restore, .receive, .adopt].contains(verb) || plan.steps[position] == .confirm
-      let volumes = plan.parts.map { isOnTarget ? $0.target.config : $0.history.volume.config }
-      order.volume = volumes[part]
-      if !isPerVolume { order.companions = Array(volumes.dropFirst()) }
+      let isOnTarget = [.restore, .receive, .convert, .adopt].contains(verb) || plan.steps[position] == .confirm
+      let parts: [VolumePlan] = isPerVolume ? [plan[part]] : plan.parts.filter(\.needsWork)
+      let volumes = parts.map { isOnTarget ? $0.target.config : $0.history.volume.config }
+      order.volume = volumes[0]
+      order.companions = Array(volumes.dropFirst())
       order.nodeID = (isOnTarget ? plan.target.node : plan.source)?.description ?? ""
       order.verb = verb
       order.operation = activity.id
@@ -286,40 +304,6 @@ struct VolumeOperation {
     }
     exchange = VolumeExchange(orders)
     return .nodes
-  }
-
-  /// As `alloc stop` does it. The replacements cannot be placed until the volume is released.
-  private func stopUsers(_ core: inout ServerCore, _ effects: inout Effects) {
-    var transition = DesiredTransition()
-    transition.migrates = true
-    let users = plan.users(core.replica.state).filter { $0.desiredStatus == .run && $0.transition.migrates != true }
-    Self.mark(users, with: transition, &core, &effects)
-  }
-
-  /// The data may be why they have failed, and a failed release would never replace them.
-  private func retryFailedInstances(_ core: inout ServerCore, _ effects: inout Effects) {
-    let state = core.replica.state
-    var transition = DesiredTransition()
-    transition.forcesReschedule = true
-    let services = plan.parts.map(\.target).writers(in: state).filter { $0.type == .service }
-    let failed: [Allocation] = services.flatMap { state.allocations(of: $0.key) }.filter { allocation in
-      guard allocation.clientStatus == .failed, allocation.desiredStatus == .run else { return false }
-      return allocation.nextAllocation == nil && !allocation.isStep
-    }
-    Self.mark(failed, with: transition, &core, &effects)
-  }
-
-  private static func mark(
-    _ allocations: [Allocation], with transition: DesiredTransition, _ core: inout ServerCore, _ effects: inout Effects
-  ) {
-    for allocation in allocations {
-      guard let job = core.replica.state.job(allocation.jobKey) ?? allocation.job else { continue }
-      let evaluation = EvaluationTriggers.evaluation(
-        of: job, Trigger.allocationStop, at: core.now.wall, using: &effects.random)
-      let update = TransitionUpdate([(allocation.id, transition)], [evaluation])
-      core.writeInternal(.allocationTransition, update, &effects)
-      core.recordChange(to: [.job(job.key)])
-    }
   }
 
   private func runTool(
@@ -365,6 +349,17 @@ struct VolumeOperation {
         server.volumeData.update(id) { $0.wait = .tool(result) }
       }
       return false
+    case .choice(var choice):
+      let order: VolumeOrder? = try choice.takeOrder()
+      wait = .choice(choice)
+      guard let order else { return choice.outcome != nil }
+      NodeCall.volumeWork.send(order, to: try NodeID(order.nodeID), &core, &effects) {
+        [id = activity.id, choice] server, answer, _ in
+        server.volumeData.update(id) { $0.wait = .choice(choice.after(answer)) }
+      }
+      return false
+    case .mirror(let until):
+      return try plan.hasSettledMirror(for: activity.change, core.replica.state, isLate: core.isDue(until))
     case .plans(let batch): return batch == nil || batch != planning.openBatch
     case .entry(nil):
       if !core.hasPostponed { wait = .entry(core.region.raft.lastLogIndex) }
@@ -379,12 +374,12 @@ struct VolumeOperation {
       if core.isDue(until) { throw RequestError.refused("its tasks have not stopped; stop their job, and try again") }
       if core.isDue(repeatAt) {
         // A plan that was under way may have updated an allocation in place, from a copy without the mark.
-        stopUsers(&core, &effects)
+        plan.users(core.replica.state).stop(&core, &effects)
         wait = .users(until: until, repeatAt: core.now.instant + Self.stopRepetition)
       }
       // The tasks of a lost node cannot report their end.
       let state = core.replica.state
-      return plan.source.flatMap(state.node)?.status != Node.ready || plan.users(state).isEmpty
+      return plan.source.flatMap(state.node)?.status != Node.ready || plan.users(state).all.isEmpty
     case .images(let fetches, let isCalling):
       if let callFailure { throw RequestError.refused(callFailure) }
       guard let fetch = fetches.first, let node = plan.target.node else { return true }
@@ -449,7 +444,8 @@ struct VolumeOperation {
 
   private mutating func finish(_ step: VolumePlan.Step, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let reply = exchange.outcome ?? VolumeProgress()
-    if step == .adopt || step == .backup, reply.parts.count != plan.parts.count {
+    let worked: [Int] = plan.parts.indices.filter { plan[$0].needsWork }
+    if step == .adopt || step == .backup, reply.parts.count != worked.count {
       throw RequestError.refused("the host has not answered for every volume; upgrade its nomadd")
     }
     for reply in reply.parts where !reply.formerPath.isEmpty {
@@ -458,8 +454,10 @@ struct VolumeOperation {
     }
     switch step {
     case .measure: plan[part].snapshot = reply.result ?? plan[part].snapshot
+    case .chooseMirror: if case .choice(let choice) = wait { remarks += choice.apply(to: &plan) }
+    case .awaitMirror where plan.steps.contains(.handOver): remarks = placeRemarks(core)
     case .adopt:
-      for (index, reply) in reply.parts.enumerated() {
+      for (index, reply) in zip(worked, reply.parts) {
         plan[index].target.config.path = reply.path
         // This is the capacity that the node enforces. A plain folder has none.
         plan[index].target.config.bytes = reply.result?.bytes ?? 0
@@ -500,10 +498,9 @@ struct VolumeOperation {
       }
     case .commit:
       guard core.replica.state.hostVolume(plan.target.key)?.modifyTime == plan.target.modifyTime else {
-        throw RequestError.refused("the volume's new host or its namespace was removed meanwhile")
+        throw RequestError.refused("the volume's host, its mirror or its namespace has changed meanwhile")
       }
-      let node = Self.name(of: plan.target.node, core)
-      remarks = plan.parts.map { "The volume \($0.target.config.name) is on \(node)." } + remarks
+      if ![.mirror, .unmirror].contains(activity.change.action) { remarks = placeRemarks(core) + remarks }
     case .prune:
       for var history in BackupCatalog(core.replica.state).histories() {
         guard !history.expired.isEmpty || !history.pruneFailure.isEmpty else { continue }
@@ -516,9 +513,13 @@ struct VolumeOperation {
       activity.isFailurePublic = false
       throw RequestError.refused("the state is saved, but not all images: " + imageFailure)
     case .restore, .confirm, .copy, .withhold, .stop, .images, .pull, .checkWriter, .probeFromLeader, .probeFromTarget,
-      .awaitTurn, .noteLosses:
+      .awaitTurn, .noteLosses, .convert, .handOver, .awaitMirror:
       break
     }
+  }
+
+  private func placeRemarks(_ core: ServerCore) -> [String] {
+    plan.parts.map { "The volume \($0.target.config.name) is on \(Self.name(of: plan.target.node, core))." }
   }
 
   private mutating func noteCost(pause: Interval, _ core: ServerCore) {

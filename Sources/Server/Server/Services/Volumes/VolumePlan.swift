@@ -1,5 +1,4 @@
 import Base
-import Scheduler
 import State
 import Wire
 import Workload
@@ -28,6 +27,14 @@ struct VolumePlan {
     case stop
     /// The one write that decides which node's copy is in use.
     case commit
+    /// Finds the node of the second copy, and the capacities of plain folders.
+    case chooseMirror
+    /// Copies a plain folder into a volume with a capacity on the same node.
+    case convert(VolumeOrder.Pass)
+    /// Has the mirror take over.
+    case handOver
+    /// Waits until the nodes have done what the last write has decided about the mirror.
+    case awaitMirror
     /// The leader runs restic.
     case images, upload, prune, survey
     /// Fails unless this cluster is the repository's writer. `upload` and `prune` check that themselves.
@@ -38,7 +45,7 @@ struct VolumePlan {
     /// Whether the step is taken for one volume after the other, and not once for all.
     var isPerVolume: Bool {
       switch self {
-      case .measure, .copy, .restore, .retire: true
+      case .measure, .copy, .convert, .restore, .retire: true
       default: false
       }
     }
@@ -46,7 +53,11 @@ struct VolumePlan {
 
   var history: VolumeHistory
   let repository: BackupRepository
-  private(set) var steps: [Step] = []
+  var steps: [Step] = []
+  /// The nodes work on this volume's files. Of those that get a mirror, only the plain folders need that.
+  var needsWork: Bool = true
+  /// The node that `chooseMirror` has found.
+  var mirrorNode: NodeID?
   /// The node that has the volume now.
   private(set) var source: NodeID?
   /// The volume as it is stored after a move or a restore.
@@ -72,6 +83,7 @@ struct VolumePlan {
     let state = catalog.state
     for id in change.companions { try add(id, to: change, catalog, at: now) }
     try requireCurrentAgents(state)
+    try planMirror(change, state)
     guard let withhold = steps.firstIndex(of: .withhold) else { return }
     try requireStoppableUsers(state)
     steps.insert(.awaitTurn, at: withhold)
@@ -103,7 +115,7 @@ struct VolumePlan {
       own.snapshot = found.id
     }
     let plan = try VolumePlan(alone: own, catalog, newID: "", at: now)
-    guard plan.source == source, plan.steps == steps else {
+    guard plan.source == source || change.action == .mirror, plan.steps == steps else {
       throw RequestError.invalid("one of the volumes has been moved or deleted; try again, or take each with -only")
     }
     if change.action == .backup, plan.snapshot.isVerified { snapshot.isVerified = true }
@@ -145,6 +157,7 @@ struct VolumePlan {
       snapshot.isVerified = !history.snapshots.contains { $0.isVerified && now - $0.time < Self.verificationInterval }
       steps = [.checkWriter, .backup, .record]
     case (.move, _): try planMove(change, state)
+    case (.mirror, _), (.unmirror, _): try Self.requireOwnDirectory(target)
     case (.find, _): if let home = target.newHome(in: state) { try planFind(on: home, state) }
     case (.retire, _):
       source = try Self.workingNode(change.nodeID, state).id
@@ -201,6 +214,7 @@ struct VolumePlan {
     }
     _ = try Self.workingNode(history.volume.config.nodeID, state)
     _ = try setTarget(change.nodeID, state)
+    if target.wantedMirror?.nodeID == target.config.nodeID { return steps = [.withhold, .stop, .handOver] }
     history.forgetAbandonedCopy(on: history.volume.config.nodeID)
     // The first write makes later leaders look for a copy that an interruption leaves behind.
     steps = [
@@ -268,6 +282,7 @@ struct VolumePlan {
       if target.config.plugin != "mkdir" { target.config.bytes = 0 }
       target.config.plugin = "mkdir"
       target.config.parameters = [:]
+      target.mirror = nil
       source = nil
       steps = [.restore] + (change.name.isEmpty ? [.noteLosses] : []) + [.adopt, .commit]
     }
@@ -323,12 +338,13 @@ struct VolumePlan {
   private static func requireOwnDirectory(_ volume: HostVolume) throws(RequestError) {
     guard volume.config.plugin != "mkdir" else { return }
     throw .invalid(
-      "only volumes of the plugin mkdir can be moved or replaced; 'nomad volume restore -name' makes one from a backup")
+      "only volumes of the plugin mkdir can be moved, mirrored or replaced; 'nomad volume restore -name' makes one "
+        + "from a backup")
   }
 
-  private static func requireFreeName(for volume: HostVolume, on node: Node, _ state: StateStore) throws(RequestError) {
+  static func requireFreeName(for volume: HostVolume, on node: Node, _ state: StateStore) throws(RequestError) {
     let name = volume.config.name
-    let holders = state.hostVolumes(on: node.id).filter { $0.config.name == name }.map(\.config.id)
+    let holders = state.hostVolumes(kept: node.id).filter { $0.config.name == name }.map(\.config.id)
     guard (holders + [node.offeredVolumes[name]?.id ?? volume.config.id]).allSatisfy({ $0 == volume.config.id }) else {
       let isOwn: Bool = state.hostVolumes(on: node.id).contains {
         $0.config.name == name && $0.config.namespace == volume.config.namespace
@@ -345,6 +361,9 @@ struct VolumePlan {
     guard node.eligibility == Node.eligible else {
       throw .invalid("\(node.name) takes no work, so no job could start there; make it eligible, or choose another")
     }
+    guard target.mirror?.formerNodeIDs.contains("\(node.id)") != true else {
+      throw .invalid("\(node.name) is still giving up its former mirror of the volume; try again in a minute")
+    }
     if history.firstNodeID.isEmpty { history.firstNodeID = history.volume.config.nodeID }
     target.config.nodeID = "\(node.id)"
     return node
@@ -354,34 +373,16 @@ struct VolumePlan {
   func requireStoppableUsers(_ state: StateStore) throws(RequestError) {
     for part in parts { try part.requireReturningUsers(state) }
     // The jobs of a lost node are down anyway, and may get their volumes back one by one.
-    if source.flatMap(state.node)?.status == Node.ready { try requireUsersFit(state) }
+    guard source.flatMap(state.node)?.status == Node.ready else { return }
+    try users(state).requireFit(on: Self.workingNode(target.config.nodeID, state))
   }
 
-  /// The allocations that use any of the volumes.
-  func users(_ state: StateStore) -> [Allocation] {
-    var seen: Set<AllocationID> = []
-    return parts.flatMap { state.users(of: $0.history.volume) }.filter { seen.insert($0.id).inserted }
-  }
+  func users(_ state: StateStore) -> VolumeUsers { VolumeUsers(of: parts.map(\.history.volume), in: state) }
 
   /// For each job that is going to change its node, the images that it needs there.
   func imageFetches(_ state: StateStore, hasACLs: Bool) -> [ImageFetch] {
-    guard let node = target.node, node != source, source.flatMap(state.node)?.status == Node.ready,
-      state.node(node)?.attribute(NodeAttribute.fetchesImages.name) != nil
-    else { return [] }
-    let needs = StoredReleaseNeeds(state: state, hasACLs: hasACLs, prepared: [:])
-    let byJob = Dictionary(grouping: users(state).filter { !$0.isTerminal }, by: \.jobKey)
-    return byJob.keys.sorted().compactMap(state.job).compactMap { job in
-      var fetch = ImageFetch()
-      (fetch.job, fetch.jobIndex) = (job.key, job.jobModifyIndex)
-      for group in job.groups {
-        let count = byJob[job.key, default: []].count { $0.groupName == group.name }
-        for var image in count > 0 ? needs.images(of: group, in: job, on: node.record) : [] {
-          image.instances = count
-          fetch.images.append(image)
-        }
-      }
-      return fetch.images.isEmpty ? nil : fetch
-    }
+    guard let node = target.node, node != source, source.flatMap(state.node)?.status == Node.ready else { return [] }
+    return users(state).imageFetches(on: node, hasACLs: hasACLs)
   }
 
   private func requireReturningUsers(_ state: StateStore) throws(RequestError) {
@@ -395,34 +396,6 @@ struct VolumePlan {
       }
       if hasNamesake, type != .system, !user.requests(forVolume: volume.name).allSatisfy(\.isSticky) {
         throw .invalid("its job could start on another host's volume named \(volume.name); set sticky = true there")
-      }
-    }
-  }
-
-  /// Asks the scheduler whether it would place the users on the target node if the volumes were there.
-  private func requireUsersFit(_ state: StateStore) throws(RequestError) {
-    let node = try Self.workingNode(target.config.nodeID, state)
-    guard var profile = state.profile(of: node.id) else { throw .invalid("the record of \(node.name) cannot be read") }
-    for volume in parts.map(\.target) {
-      profile.hostVolumes[volume.config.name] = false
-      profile.volumeIDs[volume.config.name] = volume.config.id
-      profile.dynamicVolumes[volume.config.name] = VolumeAvailability(volume)
-    }
-    let users = users(state).filter { !$0.isTerminal }
-    let leaving = Set(users.map(\.id))
-    let residents = state.allocations(on: node.id).filter { !$0.isTerminal && !leaving.contains($0.id) }
-    var trial = NodeTrial(profile, residents: residents, settings: SchedulerSettings(state.scheduler))
-    for user in users {
-      guard let job = state.job(user.jobKey),
-        let reason = trial.replace(user, of: job, claims: state.volumeClaims(of: job.key))?.reason
-      else { continue }
-      let remedy = "choose another host, or change or stop the job"
-      switch reason {
-      case .filterReason(.hostVolume(let name), _) where profile.hostVolumes[name] == nil:
-        throw .invalid(
-          "its job also needs the volume \(name), which \(node.name) lacks; name all its volumes in one move")
-      case .noNodes: throw .invalid("\(node.name) is outside the datacenters or the node pool of its job; \(remedy)")
-      default: throw .invalid("its job could not start on \(node.name) (\(reason)); \(remedy)")
       }
     }
   }

@@ -45,6 +45,10 @@ struct VolumeService: Service {
 
   func isChanging(_ id: String) -> Bool { operations.values.contains { $0.volume.config.id == id } }
 
+  func isDeleting(_ id: String) -> Bool {
+    operations.values.contains { $0.volume.config.id == id && $0.method == .hostVolumeDelete }
+  }
+
   // MARK: Requests
 
   /// `HostVolume.Create` and `HostVolume.Register`.
@@ -174,7 +178,7 @@ struct VolumeService: Service {
   /// new volume shadow a static one.
   private func nameConflict(to volume: HostVolume, on node: NodeID, _ state: StateStore) -> String? {
     let name = volume.config.name
-    let known = state.hostVolumes(on: node) + operations.values.map(\.volume).filter { $0.node == node }
+    let known = state.hostVolumes(kept: node) + operations.values.map(\.volume).filter { $0.node == node }
     if known.contains(where: { $0.config.name == name }) { return HostVolumeConfig.nameTaken }
     guard let profile = state.profile(of: node), profile.hostVolumes[name] != nil else { return nil }
     guard let id = profile.volumeIDs[name] else { return HostVolumeConfig.nameTaken }
@@ -311,10 +315,11 @@ struct VolumeService: Service {
   /// -delete`.
   private static func deleteCopies(of volume: HostVolume, _ core: inout ServerCore, _ effects: inout Effects) {
     guard volume.config.plugin == "mkdir" else { return }
+    let mirrors: [String] = volume.mirror.map { [$0.nodeID] + $0.formerNodeIDs } ?? []
     var holders: [NodeID] = []
     core.replica.state.forEachNode { node in
       let isHolder: Bool = node.formerCopies.contains { $0.volumeID == volume.config.id }
-      if node.id != volume.node, isHolder { holders.append(node.id) }
+      if node.id != volume.node, isHolder || mirrors.contains("\(node.id)") { holders.append(node.id) }
     }
     for node in holders {
       NodeCall.hostVolume(.hostVolumeDelete).send(volume.config, to: node, &core, &effects) { _, _, _ in }

@@ -44,6 +44,12 @@ extension Job {
     return Set(requests.map { ScopedName($0.source, in: key.namespace) })
   }
 
+  /// The dynamic volumes that it asks for. O(volumes)
+  func requestedVolumes(in state: StateStore) -> [HostVolume] {
+    let names: Set<String> = Set(self.groups.flatMap { $0.volumes.values }.filter { $0.type != "csi" }.map(\.source))
+    return state.hostVolumes.filter { $0.config.namespace == key.namespace && names.contains($0.config.source.name) }
+  }
+
   /// The dynamic volumes that it asks to write to. O(volumes), unless it asks for none.
   func writtenVolumes(in state: StateStore) -> [HostVolume] {
     let sources = writtenSources
@@ -63,14 +69,27 @@ extension [HostVolume] {
 }
 
 extension VolumeChange {
-  /// A backup also takes the rest of its volume's set.
+  /// A backup also takes the rest of its volume's set, and a mirror all volumes of the application.
   func withCompanions(_ catalog: BackupCatalog) -> VolumeChange {
+    if action == .mirror || action == .unmirror { return withVolumesOfApplication(in: catalog.state) }
     guard action == .backup, volumeID != VolumeHistory.stateID else { return self }
     let ids = VolumeSets(in: catalog.state).companions(of: volumeID)
     var change = self
     change.companions = catalog.histories().filter {
       ids.contains($0.id) && !$0.isExcluded && $0.volume.state == HostVolume.ready
     }.map(\.id)
+    return change
+  }
+
+  private func withVolumesOfApplication(in state: StateStore) -> VolumeChange {
+    guard let own: HostVolume = state.hostVolumes.first(where: { $0.config.id == volumeID }) else { return self }
+    let job: Job? = action == .mirror ? state.job(JobKey(namespace: own.config.namespace, id: application)) : nil
+    let mirrored: [HostVolume] = (own.node.map(state.hostVolumes(on:)) ?? []).filter {
+      $0.config.namespace == own.config.namespace && $0.wantedMirror?.application == application
+    }
+    var change: VolumeChange = self
+    change.companions = Set(((job?.requestedVolumes(in: state) ?? []) + mirrored).map(\.config.id))
+      .subtracting([volumeID]).sorted()
     return change
   }
 }

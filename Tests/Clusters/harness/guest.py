@@ -1,0 +1,88 @@
+"""Hosts with a kernel of their own, which is Debian's user-mode-linux. It has DRBD, but no private network.
+
+Killing it is a true loss of power: the disk keeps only what the kernel had written.
+"""
+import os
+import pathlib
+import signal
+import socket
+import subprocess
+import time
+
+from . import sandbox
+from .expectations import eventually
+from .host import ENVIRONMENT, SETTINGS, SYSTEMCTL, Host
+
+SHELL_PORT = 2222
+INIT = """#!/bin/sh -e
+export PATH={path} HOME=/root
+mount -t proc proc /proc; mount -t sysfs sys /sys; mount -t cgroup2 cgroup /sys/fs/cgroup
+mkdir /dev/shm /dev/pts; mount -t devpts pts /dev/pts; ln -s /proc/self/fd /dev/fd; ln -s fd/0 /dev/stdin
+for folder in /run /dev/shm /lib/modules /var/tmp; do mount -t tmpfs memory $folder; done
+ln -s /usr/lib/uml/modules/* /lib/modules; modprobe loop
+mount /dev/ubda /var/lib; cd /var/lib; mkdir -p root /run/systemd/system /run/lock /run/bin drbd
+[ -e etc ] || {{ cp -a {folder}/etc etc; sync; }}
+for part in etc root; do mount --bind $part /$part; done
+touch journal; ln -s /var/lib/journal /run; ln -s {folder}/systemctl {home}/new/nomadd {home}/new/nomad /run/bin
+systemd-tmpfiles --create {root}/deploy/nomadd.tmpfiles
+hostname {name}; ip link set lo up; ip link set eth0 up; ip address add {address}/24 dev eth0
+ip route add default via {gateway}
+busybox nc -ll -p {port} -e /bin/sh &
+while :; do wait; sleep 60; done
+"""
+# What a guest needs of this machine's /etc, which is slow to copy whole.
+ETC = "passwd group nsswitch.conf ld.so.cache alternatives systemd ssl os-release protocols"
+
+
+class Guest(Host):
+    """Call `harness.host.prepare` first. Its commands and its journal are those of a `Host`."""
+
+    def __init__(self, name, gigabytes=5):
+        self.folder = folder = self._take_place(name)
+        self.number = Host.count
+        if not os.path.exists("/run/netns"):
+            sandbox.add_machine("unused", "10.0.0.253")
+        sandbox.shell(f"""mkdir -p {folder}/etc/nomadd.d && cd /etc && cp -a {ETC} {folder}/etc && cd {folder}
+            touch etc/hosts etc/resolv.conf && tr -d - </proc/sys/kernel/random/uuid >etc/machine-id
+            truncate -s {gigabytes}G disk && mkfs.ext4 -q -E nodiscard disk
+            ip tuntap add tap{self.number} mode tap && ip link set tap{self.number} up master switch""")
+        (folder / "etc/nomadd.d/test.hcl").write_text(SETTINGS + "client { cpu_total_compute = 4000 }\n")
+        init = INIT.format(path=ENVIRONMENT["PATH"], folder=folder, home=sandbox.HOME, root=sandbox.ROOT, name=name,
+                           address=self.address, gateway=sandbox.ADDRESS, port=SHELL_PORT)
+        for program, text in (("systemctl", SYSTEMCTL), ("init", init)):
+            (folder / program).write_text(text)
+            (folder / program).chmod(0o755)
+        self.kernel = None
+
+    def power_on(self):
+        """Returns at once. The agent does not start by itself."""
+        words = ["linux.uml", "mem=900M", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "quiet",
+                 f"init={self.folder}/init", f"ubda={self.folder}/disk", f"uml_dir={self.folder}", "con=null",
+                 "con0=null,fd:1", f"eth0=tuntap,tap{self.number},02:00:00:00:01:{self.number:02x}"]
+        self.kernel = subprocess.Popen(words, stdin=subprocess.DEVNULL, start_new_session=True,
+                                       env={**os.environ, "TMPDIR": "/dev/shm"}, **sandbox.log(self.label))
+
+    def await_boot(self):
+        eventually(lambda: socket.create_connection((self.address, SHELL_PORT), 2).close(), 180)
+
+    def power_off(self):
+        os.killpg(self.kernel.pid, signal.SIGKILL)
+        self.kernel.wait()
+        self.kernel = None
+
+    def attempt(self, command, user=None, answer=""):
+        start = time.monotonic()
+        script = f"sh -e /dev/fd/3 3<<'END-OF-COMMAND' </dev/null 2>&1\ncd /root\n{command}\nEND-OF-COMMAND\n"
+        with socket.create_connection((self.address, SHELL_PORT), 400) as connection:
+            connection.sendall(f"{script}echo \"status $?\"; exit\n".encode())
+            output, _, status = connection.makefile(errors="replace").read().rpartition("status ")
+        self.record(command, output, int(status), start)
+        return int(status), output
+
+    def drop_packets(self, other, is_on=True):
+        """Loses all that this host sends to the other, without an error."""
+        wrong = f"replace {other.address} lladdr 02:00:00:00:02:00 nud permanent dev eth0"
+        self.run(f"ip neighbour {wrong}" if is_on else f"ip neighbour flush to {other.address} nud all")
+
+    def save_journal(self):
+        pathlib.Path(f"{self.journal}.log").write_text(self.run("cat /run/journal; dmesg | tail -n 300"))
