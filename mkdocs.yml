@@ -51,6 +51,7 @@ nav:
       - docs/guide/database.md
       - docs/guide/kept.md
       - docs/guide/volumes.md
+      - docs/guide/mirror.md
       - docs/guide/csi.md
       - docs/guide/devices.md
       - docs/guide/backups.md
@@ -138,6 +139,7 @@ nav:
       - docs/internals/catalog-feed.md
       - docs/internals/private-network.md
       - docs/internals/volume-data.md
+      - docs/internals/mirrors.md
       - docs/internals/csi.md
       - docs/internals/images.md
       - docs/internals/page.md

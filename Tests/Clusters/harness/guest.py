@@ -20,6 +20,7 @@ mount -t proc proc /proc; mount -t sysfs sys /sys; mount -t cgroup2 cgroup /sys/
 mkdir /dev/shm /dev/pts; mount -t devpts pts /dev/pts; ln -s /proc/self/fd /dev/fd; ln -s fd/0 /dev/stdin
 for folder in /run /dev/shm /lib/modules /var/tmp; do mount -t tmpfs memory $folder; done
 ln -s /usr/lib/uml/modules/* /lib/modules; modprobe loop
+mount -t hostfs -o {home}/shared shared /mnt
 mount /dev/ubda /var/lib; cd /var/lib; mkdir -p root /run/systemd/system /run/lock /run/bin drbd
 [ -e etc ] || {{ cp -a {folder}/etc etc; sync; }}
 for part in etc root; do mount --bind $part /$part; done
@@ -35,14 +36,15 @@ ETC = "passwd group nsswitch.conf ld.so.cache alternatives systemd ssl os-releas
 
 
 class Guest(Host):
-    """Call `harness.host.prepare` first. Its commands and its journal are those of a `Host`."""
+    """Call `harness.host.prepare` first. Its commands are those of a `Host`, and all guests share /mnt."""
 
-    def __init__(self, name, gigabytes=5):
+    def __init__(self, name, gigabytes=7):
         self.folder = folder = self._take_place(name)
         self.number = Host.count
         if not os.path.exists("/run/netns"):
             sandbox.add_machine("unused", "10.0.0.253")
-        sandbox.shell(f"""mkdir -p {folder}/etc/nomadd.d && cd /etc && cp -a {ETC} {folder}/etc && cd {folder}
+        sandbox.shell(f"""mkdir -p {sandbox.HOME}/shared {folder}/etc/nomadd.d
+            cd /etc && cp -a {ETC} {folder}/etc && cd {folder}
             touch etc/hosts etc/resolv.conf && tr -d - </proc/sys/kernel/random/uuid >etc/machine-id
             truncate -s {gigabytes}G disk && mkfs.ext4 -q -E nodiscard disk
             ip tuntap add tap{self.number} mode tap && ip link set tap{self.number} up master switch""")

@@ -34,6 +34,26 @@ import Workload
 
   private var stored: HostVolume? { state.hostVolume(volume.key) }
 
+  @Test mutating func `of two decisions about its mirror only the first counts, and no other write undoes that`() {
+    func decide(_ phase: VolumeMirror.Phase, after former: VolumeMirror) -> ApplyResult {
+      var decided = volume
+      decided.mirror = former.next(phase, at: WallTime(unixNanoseconds: 1))
+      var upsert = VolumeUpsert(decided)
+      upsert.changesOnlyMirror = true
+      return apply(.hostVolumeUpsert, upsert)
+    }
+    #expect(decide(.equal, after: VolumeMirror()) == .done)
+    let equal = stored?.mirror ?? VolumeMirror()
+    #expect(decide(.alone, after: equal) == .done)
+    #expect(decide(.handingOver, after: equal) != .done)
+    volume.mirror = equal
+    volume.config.bytes = 5
+    #expect(apply(.hostVolumeUpsert, VolumeUpsert(volume)) == .done)
+    #expect(stored?.mirror?.phase == .alone && stored?.config.bytes == 5)
+    volume.config.nodeID = identifier(3)
+    #expect(apply(.hostVolumeUpsert, VolumeUpsert(volume)) == .failed(.refused("its mirror has changed; try again")))
+  }
+
   @Test mutating func `its state follows what its node offers`() throws {
     #expect(stored?.state == HostVolume.pending)
     register(offering: true)

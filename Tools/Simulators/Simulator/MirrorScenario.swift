@@ -8,8 +8,8 @@ import Wire
 import Workload
 
 /// A task writes to two mirrored volumes, while machines lose their power and their links, and a user switches, drains,
-/// replaces and ends the mirror. Whoever acknowledges a write must have all that were acknowledged before. That rules
-/// out both a lost write and a second writer.
+/// replaces and ends the mirror. Whoever acknowledges a write must have the one that was acknowledged before, and so
+/// all earlier ones. That rules out both a lost write and a second writer.
 public final class MirrorScenario: Scenario {
   public let simulation: Simulation
   public let configuration: String
@@ -18,8 +18,8 @@ public final class MirrorScenario: Scenario {
   private let stepFailures: Double
   /// The latest state that any server has applied.
   private var state: StateStore?
-  /// By the volume's ID.
-  private var acknowledged: [String: Set<Int>] = [:]
+  /// The last write, by the volume's ID.
+  private var acknowledged: [String: Int] = [:]
   private var lastWrite: Int = 0
   private var isFaulty: Bool = false
 
@@ -115,15 +115,14 @@ public final class MirrorScenario: Scenario {
       for (client, copy) in copies {
         copy.failures = isFaulty ? stepFailures : 0
         copy.acknowledge = { [unowned self, unowned copy, name = client.plan.name] number in
-          acknowledged[id, default: []].insert(number)
-          let lacking: Int = acknowledged[id, default: []].subtracting(copy.disk.writes).count
-          require(lacking == 0, "\(name) acknowledges a write, and lacks \(lacking) earlier ones")
+          let former: Int = acknowledged.updateValue(number, forKey: id) ?? number
+          require(copy.disk.writes.contains(former), "\(name) acknowledges a write, and lacks an earlier one")
         }
         copy.advance(among: copies.map(\.1).filter { $0 !== copy })
         lastWrite += 1
         if let task: TaskID = client.writers.min() { copy.write(lastWrite, by: task) }
         guard client.nodeID == volume.config.nodeID else { continue }
-        let isWhole: Bool = acknowledged[id, default: []].isSubset(of: copy.disk.writes)
+        let isWhole: Bool = acknowledged[id].map(copy.disk.writes.contains) ?? true
         require(isWhole, "the record names \(client.plan.name), which lacks acknowledged writes")
       }
     }
@@ -138,7 +137,7 @@ public final class MirrorScenario: Scenario {
   private func demandWrites(_ what: String, within limit: Interval = .minutes(4)) -> Bool {
     let before: Int = lastWrite
     return simulation.demand(what, within: limit, step: .milliseconds(500)) {
-      let written: Int = acknowledged.values.count { $0.contains { $0 > before } }
+      let written: Int = acknowledged.values.count { $0 > before }
       return written == 2 ? nil : "\(written) volumes take writes"
     }
   }

@@ -79,7 +79,7 @@ public struct MirrorProcedure {
       try device.store(order)
     }
     switch order.role {
-    case .alone: try serveAlone()
+    case .alone: try serveAlone(isNew: former != order)
     case .guarded: try serveGuarded(copy)
     case .release:
       try release(copy)
@@ -104,7 +104,7 @@ public struct MirrorProcedure {
   }
 
   /// Only this order ever promotes, mounts or thaws a copy, because only now Raft has the other one as outdated.
-  private func serveAlone() throws {
+  private func serveAlone(isNew: Bool) throws {
     var copy: MirrorCopy = try device.observe()
     guard copy.place == .volume || (copy.lineage == lineage && !lineage.isEmpty) else {
       throw Refusal(description: "its copy is not that of the volume")
@@ -119,7 +119,7 @@ public struct MirrorProcedure {
       try attach(copy)
     }
     copy = try device.observe()
-    try device.setGuard(false)
+    if isNew || copy.isFrozen || !copy.isPrimary { try device.setGuard(false) }
     if !copy.isPrimary { try device.promote(declaring: false) }
     if copy.place == .hidden { try device.setHidden(false) }
     if !copy.isMounted { try device.mount(plain: false) }

@@ -65,7 +65,10 @@ struct VolumeChanges {
     var polls = 0
     var failures = 0
     var last = (bytes: UInt64(0), time: call.system.now())
-    func show(_ text: String) { call.console.print("==> \(history?.label ?? "Volume"): \(text)".withoutControls()) }
+    let label: String = change[.application]?.string ?? history?.label ?? "Volume"
+    func show(_ text: String) {
+      for line in text.split(separator: "\n") { call.console.print("==> \(label): \(line)".withoutControls()) }
+    }
     while true {
       call.system.pause(Self.pollMilliseconds)
       let current: VolumeBackupsView

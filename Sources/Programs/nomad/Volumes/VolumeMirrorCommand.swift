@@ -6,6 +6,9 @@ import Workload
 
 /// `nomad volume mirror`.
 enum VolumeMirrorCommand {
+  /// How long it follows a first copy that makes no progress.
+  private static let patience: Interval = .minutes(1)
+
   static func run(_ changes: VolumeChanges) throws -> Int32 {
     let call: Invocation = changes.call
     let name: String = call.arguments[0]
@@ -39,14 +42,18 @@ enum VolumeMirrorCommand {
   /// Returns when both copies are equal.
   private static func follow(_ id: String, of name: String, _ changes: VolumeChanges) throws {
     var shown: String = ""
+    var calmAt: Int64 = changes.call.system.now()
     while true {
       let volume: VolumeView = try changes.client.get(VolumeKind.host.path(id), as: VolumeView.self)
       guard let mirror: JSONValue = volume.wantedMirror else { throw ClientError(text: "the mirror was ended") }
-      guard mirror.text("Trouble").isEmpty else {
-        throw ClientError(text: "it has one copy. \(mirror.text("Trouble")). The servers keep trying".withoutControls())
+      let trouble: String = mirror.text("Trouble").withoutControls()
+      if trouble.isEmpty { calmAt = changes.call.system.now() }
+      guard changes.call.system.now() - calmAt < patience.nanoseconds else {
+        throw ClientError(text: "it has one copy. \(trouble). The servers keep trying")
       }
       if mirror.text("Phase") == "equal" { return changes.call.console.print("\(name) is mirrored.".withoutControls()) }
-      let text: String = "==> Copying to the second host: \(mirror.integer("Percent"))%"
+      let progress: String = "Copying to the second host: \(mirror.integer("Percent"))%"
+      let text: String = "==> " + (trouble.isEmpty ? progress : trouble)
       if exchange(&shown, with: text) != text { changes.call.console.print(text) }
       changes.call.system.pause(250)
     }

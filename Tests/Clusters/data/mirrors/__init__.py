@@ -2,7 +2,6 @@
 
 SEED repeats the accidents of a run, and ACCIDENTS sets their number.
 """
-import json
 import os
 import random
 import time
@@ -10,7 +9,7 @@ import time
 from harness import Steps, eventually, expect, expect_in, in_turn, marks, wait
 from harness.steps import passed
 
-from .site import Site
+from .site import JOB, Site
 
 LIFE = Steps()
 
@@ -19,6 +18,8 @@ LIFE = Steps()
 def it_refuses_by_name_and_changes_nothing(site):
     home, *others = site.hosts
     before = site.volume("data")
+    for host in site.hosts:
+        host.run("rmmod drbd")
     expect_in(site.nomad("volume mirror shop", 1), f"on {home.name}, the kernel has no DRBD")
     home.run("modprobe drbd")
     others[0].run("modprobe drbd; fallocate -l $(($(df -m --output=avail /var/lib | tail -1) - 400))M /var/lib/junk")
@@ -88,16 +89,36 @@ def a_move_and_a_drain_are_switches(site):
 
 
 @LIFE.add
-def it_grows_and_is_restored(site):
-    site.nomad("volume grow files 400MiB")
-    site.check()
-    site.nomad("volume restore -yes " + next(
-        each["Copy"] for each in json.loads(site.nomad("volume copies -json files"))))
-    site.check()
+def a_failing_disk_costs_only_its_copy(site):
     home, second = site.pair()
-    site.nomad(f"volume move data {second.name}")
-    expect(second.run(f"ls {site.volume('files')['HostPath']}"), "")
+    site.outage(lambda: second.run("drbdsetup detach 1000 --force=yes"))
+    eventually(lambda: expect_in(site.nomad("history"), f"The copy on {second.name} fell behind"))
     site.check()
+    expect(site.pair(), (home, second))
+    home.run("drbdsetup detach 1000 --force=yes")
+    eventually(lambda: expect(site.pair(), (second, home)))
+    site.check()
+
+
+@LIFE.add
+def it_grows_and_is_restored_and_gets_a_later_volume(site):
+    def on_the_other_host(command, name):
+        site.check()
+        second = site.pair()[1]
+        site.nomad(f"volume move data {second.name}")
+        return second.run(f"cd {site.volume(name)['HostPath']}; {command}")
+
+    site.nomad("volume grow files 768MiB")
+    on_the_other_host("fallocate -l 700M large; rm large; echo saved >note", "files")
+    site.asked().run("RESTIC_PASSWORD=secret nomad volume backup enable -interval 24h /mnt/repository")
+    site.pair()[0].run(f"echo later >{site.volume('files')['HostPath']}/note")
+    site.nomad("volume restore -yes -only files")
+    expect(on_the_other_host("cat note", "files"), "saved\n")
+
+    site.create_volume("later", site.pair()[0], 'capacity_max = "10MiB"')
+    site.run_job(JOB.replace('volume "files"', 'volume "later" {\ntype = "host"\nsource = "later"\n}\nvolume "files"'))
+    eventually(lambda: expect(site.volume("later")["Mirror"]["Phase"], "equal"), 300, 2)
+    on_the_other_host("true", "later")
 
 
 @LIFE.add
@@ -116,7 +137,7 @@ def another_host_gets_the_copy_and_the_mirror_ends(site):
 
 @marks.root
 @marks.heavy
-@marks.lasts(12)
+@marks.lasts(15)
 def test_life_of_a_mirror(package):
     with Site() as site:
         in_turn(LIFE, site)
@@ -139,8 +160,6 @@ def test_no_acknowledged_write_is_lost(package):
     print(f"SEED={seed}")
     chance = random.Random(seed)
     with Site() as site:
-        for host in site.hosts:
-            host.run("modprobe drbd")
         site.nomad("volume mirror shop")
         for _ in range(int(os.environ.get("ACCIDENTS", 4))):
             pair = site.pair()

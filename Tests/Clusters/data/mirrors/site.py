@@ -47,11 +47,11 @@ JOB = f"""job "shop" {{
 """
 
 
-def sql(host, statement, seconds=None):
+def sql(host, statement, port=5432):
     """None if the host does not answer."""
-    words = [f"{POSTGRES}/psql", "-qAt", f"host={host.address} user=test dbname=postgres connect_timeout=3"
+    words = [f"{POSTGRES}/psql", "-qAt", f"host={host.address} port={port} user=test dbname=postgres connect_timeout=3"
              " sslmode=disable keepalives_idle=2 keepalives_interval=1 keepalives_count=3 tcp_user_timeout=5000"]
-    done = subprocess.run([*words, "-c", statement], capture_output=True, text=True, timeout=seconds)
+    done = subprocess.run([*words, "-c", statement], capture_output=True, text=True)
     return None if done.returncode else done.stdout
 
 
@@ -71,10 +71,9 @@ class Site:
         for host in others:
             host.join(token, "--client")
         first.await_cluster(self.hosts, self.hosts)
-        for name, more in (("data", ""), ("files", "")):
-            first.run(f"""nomad volume create - <<'END'\ntype = "host"\nname = "{name}"\nplugin_id = "mkdir"
-                node_id = "{first.name}"\n{more}\nparameters {{ mode = "0777" }}\nEND""")
-        first.run(f"cat >shop.hcl <<'END'\n{JOB}END\nnomad job run -detach shop.hcl")
+        for name in ("data", "files"):
+            self.create_volume(name, first)
+        self.run_job(JOB)
         for host in self.hosts:
             threading.Thread(target=self.write, args=(host,), daemon=True).start()
         self.await_write(time.monotonic())
@@ -84,6 +83,13 @@ class Site:
         self.is_over.set()
         for host in self.running():
             host.save_journal()
+
+    def create_volume(self, name, host, more=""):
+        self.nomad(f"""volume create - <<'END'\ntype = "host"\nname = "{name}"\nplugin_id = "mkdir"
+            node_id = "{host.name}"\n{more}\nparameters {{ mode = "0777" }}\nEND""")
+
+    def run_job(self, text):
+        self.nomad(f"job run -detach - <<'END'\n{text}END")
 
     def write(self, host):
         """A write that waits for a frozen host keeps waiting, so that it is recorded if it ever succeeds."""
@@ -148,7 +154,6 @@ class Site:
     def boot(self, host):
         host.power_on()
         host.await_boot()
-        host.run("modprobe drbd")
         host.start()
 
     def check(self, is_mirrored=True):

@@ -3,12 +3,14 @@ import Glibc
 import Reactor
 import Workload
 
-/// One resource of the kernel's DRBD 8.4, which has one device. Its methods block.
-public struct DRBD: Sendable {
+/// One resource of the kernel's DRBD 8.4, which has one device, for the time of one order. Its methods block.
+public final class DRBD {
   /// The volume's ID.
-  let id: String
+  private let id: String
   /// See `VolumeMirror.slot`.
-  let slot: Int
+  private let slot: Int
+  /// The kernel's answer, until something is changed. An order that finds all in place then starts one program.
+  private var state: [String: String]?
 
   private static let prefix: String = "nomadd-"
   private static let module: String = "/sys/module/drbd"
@@ -22,6 +24,11 @@ public struct DRBD: Sendable {
     "--on-io-error=detach", "--fencing=dont-care", "--c-fill-target=8192", "--c-max-rate=1048576",
     "--c-min-rate=4096", "--resync-rate=102400", "--al-extents=6433",
   ]
+
+  init(id: String, slot: Int) {
+    self.id = id
+    self.slot = slot
+  }
 
   private var name: String { Self.prefix + id }
   /// DRBD's own tools count from 0.
@@ -62,7 +69,9 @@ public struct DRBD: Sendable {
   func describe(_ copy: inout MirrorCopy) throws {
     guard FileTree.isDirectory(Self.module) else { return }
     // The resource's line comes first, so its `role` wins over that of the peer.
-    let fields: [String: String] = try Self.events(of: name).reduce([:]) { $0.merging($1) { first, _ in first } }
+    let fields: [String: String] =
+      try state ?? Self.events(of: name).reduce([:]) { $0.merging($1) { first, _ in first } }
+    state = fields
     guard let disk: String = fields["disk"] else { return }
     copy.disk = disk == "UpToDate" ? .sound : ["Diskless", "Failed"].contains(disk) ? .failed : .behind
     copy.isPrimary = fields["role"] == "Primary"
@@ -90,10 +99,10 @@ public struct DRBD: Sendable {
     // Without direct I/O the volume still works, but the host caches every page twice.
     ProgramCall(["losetup", "--direct-io=on", loops[0]])
     do {
-      try Self.run(["drbdsetup", "new-resource", name])
-      try Self.run(["drbdsetup", "new-minor", name, minor, "0"])
+      try set(["new-resource", name])
+      try set(["new-minor", name, minor, "0"])
       try Self.run(["drbdmeta", "--force", minor, "v08", loops[1], "flex-external", anew ? "create-md" : "apply-al"])
-      try Self.run(["drbdsetup", "attach", minor] + loops + ["flexible"] + Self.diskOptions)
+      try set(["attach", minor] + loops + ["flexible"] + Self.diskOptions)
     } catch {
       try detach()
       throw error
@@ -102,17 +111,17 @@ public struct DRBD: Sendable {
 
   func detach() throws {
     guard FileTree.isDirectory(Self.module), try Self.events(of: name).contains(where: { !$0.isEmpty }) else { return }
-    try Self.run(["drbdsetup", "down", name])
+    try set(["down", name])
   }
 
   func connect(_ link: MirrorLink, yielding: Bool) throws {
     let own: [String] = ["--shared-secret=" + link.secret, "--discard-my-data=" + (yielding ? "yes" : "no")]
-    try Self.run(["drbdsetup", "connect", name] + Self.addresses(link) + Self.linkOptions + own)
+    try set(["connect", name] + Self.addresses(link) + Self.linkOptions + own)
   }
 
   /// Without force, the two nodes would agree that the mirror is outdated, and the primary would go on.
   func disconnect(_ link: MirrorLink) throws {
-    try Self.run(["drbdsetup", "disconnect"] + Self.addresses(link) + ["--force=yes"])
+    try set(["disconnect"] + Self.addresses(link) + ["--force=yes"])
   }
 
   private static func addresses(_ link: MirrorLink) -> [String] {
@@ -124,26 +133,32 @@ public struct DRBD: Sendable {
     try describe(&copy)
     let policy: String = isOn ? "resource-and-stonith" : "dont-care"
     // The policy is an option of the disk, and goes with it.
-    if copy.disk != .failed { try Self.run(["drbdsetup", "disk-options", minor, "--fencing=" + policy]) }
-    if !isOn { try Self.run(["drbdsetup", "resume-io", minor]) }
+    if copy.disk != .failed { try set(["disk-options", minor, "--fencing=" + policy]) }
+    if !isOn { try set(["resume-io", minor]) }
   }
 
   func promote(declaring: Bool) throws {
-    try Self.run(["drbdsetup", "primary", minor, "--force=" + (declaring ? "yes" : "no")])
+    try set(["primary", minor, "--force=" + (declaring ? "yes" : "no")])
   }
 
   /// A container lets go of the device only some time after its processes have been killed.
   func demote() throws {
     let limit: Instant = Loop.monotonicNow() + .seconds(2)
+    state = nil
     while Loop.monotonicNow() < limit {
       if ProgramCall(["drbdsetup", "secondary", minor]).isSuccess { return }
       usleep(50_000)
     }
-    try Self.run(["drbdsetup", "secondary", minor])
+    try set(["secondary", minor])
   }
 
   /// Takes up the new size of its files. It must not be connected, and the other copy must grow before it can be.
-  func resize() throws { try Self.run(["drbdsetup", "resize", minor, "--assume-peer-has-space=yes"]) }
+  func resize() throws { try set(["resize", minor, "--assume-peer-has-space=yes"]) }
+
+  private func set(_ words: [String]) throws {
+    state = nil
+    try Self.run(["drbdsetup"] + words)
+  }
 
   /// Returns the program's output.
   @discardableResult

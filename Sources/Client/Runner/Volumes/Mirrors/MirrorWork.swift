@@ -31,7 +31,8 @@ enum MirrorWork {
     let times: [Interval] = try (0..<10).map { _ in
       let start: Instant = Loop.monotonicNow()
       guard HostProbe.firstAnswering(among: [peer]) != nil else {
-        throw VolumeFailure("\(peer) does not answer; open the TCP ports from \(VolumeMirror.ports.lowerBound) to "
+        throw VolumeFailure(
+          "\(peer) does not answer; open the TCP ports from \(VolumeMirror.ports.lowerBound) to "
             + "\(VolumeMirror.ports.upperBound) between the hosts")
       }
       return Loop.monotonicNow() - start

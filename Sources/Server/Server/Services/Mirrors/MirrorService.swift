@@ -21,7 +21,9 @@ struct MirrorService: Service {
   private var isRoundDue: Bool = false
 
   private static let callInterval: Interval = .seconds(1)
-  private static let callPatience: Interval = .seconds(3)
+  /// A call is repeated after this time, because it may be on a dead connection. Its answer still counts.
+  private static let repeatInterval: Interval = .seconds(2)
+  private static let callPatience: Interval = .seconds(20)
   private static let roundInterval: Interval = .milliseconds(500)
 
   func deadline(_ core: ServerCore) -> Instant? { core.region.isEstablished && !sets.isEmpty ? roundAt : nil }
@@ -102,30 +104,34 @@ struct MirrorService: Service {
     guard core.isDue(contact.callAt), role != .discard || core.replica.state.status(ofNode: node) == Node.ready else {
       return
     }
-    contact.callAt = nil
+    contact.callAt = now + Self.repeatInterval
+    contact.isAsked = true
+    if watch.isSilent(node, at: now) { contact.report = nil }
     watch.contacts[node] = contact
     NodeCall.volumeWork.send(set.order(role, to: node, core), to: node, within: Self.callPatience, &core, &effects) {
       [id = set.id, epochs = watch.epochs] server, answer, _ in
-      server.mirrors.handle(answer, from: node, about: id, epochs, at: server.core.now.instant)
+      server.mirrors.handle(answer, from: node, about: id, epochs, sentAt: now, at: server.core.now.instant)
     }
   }
 
   private mutating func handle(
     _ answer: Result<VolumeProgress, NodeFailure>, from node: NodeID, about id: String, _ epochs: [UInt64],
-    at now: Instant
+    sentAt: Instant, at now: Instant
   ) {
     guard var contact: MirrorWatch.Contact = watches[id]?.contacts[node] else { return }
     let isCurrent: Bool = watches[id]?.epochs == epochs
-    contact.callAt = isCurrent ? now + Self.callInterval : now
     switch answer {
     case .success(let progress):
       contact.answeredAt = now
       contact.failure = nil
-      contact.report = isCurrent ? progress.mirrorReport : nil
+      // A node that is still at work on an earlier call has nothing new to say.
+      if isCurrent, progress.mirrorReport != MirrorReport() { contact.report = progress.mirrorReport }
+    case .failure where sentAt < contact.answeredAt: return
     case .failure(let failure):
       contact.failure = failure
       contact.report = nil
     }
+    contact.callAt = min(contact.callAt, now + Self.callInterval)
     watches[id]?.contacts[node] = contact
     isRoundDue = true
   }
@@ -134,7 +140,7 @@ struct MirrorService: Service {
     _ decided: [HostVolume], for set: MirrorSet, _ watch: MirrorWatch, _ nodes: inout NodeService,
     _ core: inout ServerCore, _ effects: inout Effects
   ) {
-    proposals[set.id] = (watch.epochs, core.now.instant + Self.callPatience)
+    proposals[set.id] = (watch.epochs, core.now.instant + Self.repeatInterval)
     do { try MirrorSet.propose(decided, &core, &effects) } catch {
       return effects.log.log(.error, "nomad.mirrors", "cannot record a decision", ["error": RequestError(error).text])
     }

@@ -10,8 +10,10 @@ import Workload
 struct MirrorWatch {
   /// The calls to one node.
   struct Contact {
-    /// Nil while a call is under way.
-    var callAt: Instant?
+    /// When the next one is due.
+    var callAt: Instant
+    /// It has been called about the current decision.
+    var isAsked: Bool = false
     /// The last call that did not fail, or else the first.
     var answeredAt: Instant
     /// The answer to the current decision.
@@ -43,10 +45,7 @@ struct MirrorWatch {
     guard current != epochs else { return }
     epochs = current
     decidedAt = now
-    for (node, contact) in contacts {
-      contacts[node]?.report = nil
-      contacts[node]?.callAt = contact.callAt.map { _ in now }
-    }
+    contacts = contacts.mapValues { Contact(callAt: now, answeredAt: $0.answeredAt, failure: $0.failure) }
   }
 
   // MARK: Reports
@@ -139,9 +138,9 @@ struct MirrorWatch {
         return theirs == nil ? nil : set.deciding(.alone, at: now.wall)
       }
       let isAhead: Bool = own.allSatisfy(\.hasData) && !own.allSatisfy(\.isPeerCurrent)
-      let isCalling: Bool = set.second.flatMap { contacts[$0] }.map { $0.callAt == nil } ?? false
+      let isAsked: Bool = set.second.flatMap { contacts[$0] }?.isAsked == true
       let isLate: Bool = now.instant - decidedAt >= Self.handOverTime
-      return theirs != nil || (isAhead && !isCalling) || isLate ? set.deciding(.alone, at: now.wall) : nil
+      return theirs != nil || (isAhead && !isAsked) || isLate ? set.deciding(.alone, at: now.wall) : nil
     }
     var decided: [HostVolume] = set.deciding(.alone, at: now.wall) { _, mirror in
       mirror.nodeID = set.volumes[0].config.nodeID
@@ -167,10 +166,8 @@ struct MirrorWatch {
     if let isLinked { unlinkedSince = isLinked ? nil : unlinkedSince ?? now.instant }
     guard now.instant - decidedAt >= Self.progressInterval else { return nil }
     func failure(of node: NodeID?, _ name: String) -> String? {
-      guard isSilent(node, at: now.instant), let failure: NodeFailure = node.flatMap({ contacts[$0]?.failure }) else {
-        return nil
-      }
-      guard case .refused(let text) = failure else { return "\(name) does not answer" }
+      guard isSilent(node, at: now.instant) else { return nil }
+      guard case .refused(let text) = node.flatMap({ contacts[$0]?.failure }) else { return "\(name) does not answer" }
       return "On \(name), " + text.trimmingPrefix("rpc error: ").prefix(300)
     }
     var trouble: String = failure(of: set.primary, primary) ?? failure(of: set.second, second) ?? ""
@@ -179,7 +176,9 @@ struct MirrorWatch {
     } else if trouble.isEmpty, set.second != nil, unlinkedSince.map({ now.instant - $0 >= Self.connectTime }) == true {
       trouble = "\(primary) does not reach \(second) at the TCP ports from \(VolumeMirror.ports.lowerBound)"
     }
-    let percent: Int = min(max(0, own?.map(\.percent).min() ?? set.mirror.percent), 99)
+    // Each side knows what differs only when they have exchanged their bitmaps.
+    let least: Int? = isLinked == true ? ((own ?? []) + (copies(on: set.second) ?? [])).map(\.percent).min() : nil
+    let percent: Int = min(max(0, least ?? set.mirror.percent), 99)
     guard trouble != set.mirror.trouble || (trouble.isEmpty && percent != set.mirror.percent) else { return nil }
     return set.deciding(.alone, at: now.wall) { _, mirror in
       mirror.percent = percent

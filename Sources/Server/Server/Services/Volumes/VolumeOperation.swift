@@ -111,7 +111,7 @@ struct VolumeOperation {
     }
     release(&planning, &core, &effects)
     activity.hasEnded = true
-    activity.text = remarks.joined(separator: " ")
+    activity.text = remarks.joined(separator: activity.change.action == .mirror ? "\n" : " ")
   }
 
   /// Tells the nodes to stop. A worker that does not hear this ends when it is no longer polled.
@@ -146,7 +146,8 @@ struct VolumeOperation {
       activity.text = "Looking for the second host"
       return .choice(try MirrorChoice(for: plan, activity.change, core))
     case .convert(let pass):
-      return work([.convert], pass == .live ? "Giving it a capacity while its tasks run" : "Copying the rest", pass: pass)
+      return work(
+        [.convert], pass == .live ? "Giving it a capacity while its tasks run" : "Copying the rest", pass: pass)
     case .handOver:
       try plan.handOver(&core, &effects)
       return .entry(nil)
