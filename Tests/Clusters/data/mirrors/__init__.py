@@ -136,7 +136,8 @@ def another_host_gets_the_copy_and_the_mirror_ends(site):
 
 
 @marks.root
-@marks.heavy
+@marks.manual
+@marks.measures
 @marks.lasts(15)
 def test_life_of_a_mirror(package):
     with Site() as site:
@@ -153,7 +154,7 @@ def cut(site, hosts, victim, seconds, directions):
 
 
 @marks.root
-@marks.heavy
+@marks.measures
 @marks.lasts(8)
 def test_no_acknowledged_write_is_lost(package):
     seed = int(os.environ.get("SEED", random.randrange(10**6)))
