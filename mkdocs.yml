@@ -138,6 +138,7 @@ nav:
       - docs/internals/catalog-feed.md
       - docs/internals/private-network.md
       - docs/internals/volume-data.md
+      - docs/internals/source-trees.md
       - docs/internals/csi.md
       - docs/internals/images.md
       - docs/internals/page.md

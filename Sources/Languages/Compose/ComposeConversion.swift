@@ -11,6 +11,14 @@ public struct ComposeHost {
     case other
   }
 
+  /// Why the instances of a service that mounts its sources must not overlap in a release.
+  public enum SourceState: Equatable, Sendable {
+    /// Both would use the one tree that has the data.
+    case holdsData
+    /// The running instances have their files in their containers, from which the new ones copy them.
+    case awaitsTakeover
+  }
+
   /// The directory in which the job will be parsed and its images built.
   public var directory: String
   public var environment: [String: String]
@@ -26,6 +34,8 @@ public struct ComposeHost {
   public var running: ComposeRunning?
   /// By service, the folders with data that the file does not name, such as the `VOLUME`s of its image.
   public var keptFolders: [String: [String]] = [:]
+  /// By service. One without an entry may have a canary.
+  public var sourceStates: [String: SourceState] = [:]
   /// The item of the job's variable in which the job finds a secret, given the secret's name and value.
   public var secretItem: (_ name: String, _ value: String) -> String = { name, _ in name }
   /// Where a path leads when all its links are followed, as far as it exists.
@@ -135,8 +145,6 @@ public struct ComposeConversion {
   public let mounts: [ComposeMount]
   /// By label, the source of each volume; see `ComposeRunning.sources`.
   public let sources: [String: String]
-  /// By service, the targets of the writable mounts that are left out because the image has their sources.
-  public let sourceMounts: [String: [String]]
   /// The values of `-host` that apply: those given, or else the running version's.
   public let hosts: [String]
   /// In the order in which they have to be built.

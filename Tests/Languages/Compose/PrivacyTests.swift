@@ -167,7 +167,7 @@ import Testing
   func `sources are left to the image only if its build copies them`(source: String, line: String, isLeft: Bool) {
     let files = ["Dockerfile": "FROM a\n" + line, "public/a.png": "\0"]
     let converted = try? Converted("services: {a: {build: ., volumes: ['\(source):/a']}}", files)
-    #expect(converted?.result.notes.contains { $0.contains("the image has to contain it") } == (isLeft ? true : nil))
+    #expect(converted?.result.notes.contains { $0.contains("the image has to contain") } == (isLeft ? true : nil))
   }
 
   @Test(arguments: [("base", false), ("dev", false), ("final", true)])

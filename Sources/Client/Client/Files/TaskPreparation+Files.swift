@@ -92,7 +92,7 @@ extension TaskPreparation {
   }
 
   /// See `TaskSpecification.keptPaths`.
-  func keptPaths() throws(TaskFailure) -> [TaskMount] {
+  func keptPaths() throws(TaskFailure) -> [KeptPlace] {
     try task.keptPaths.prefix(Self.mountsMax).map { kept throws(TaskFailure) in
       let volume: NodeVolume = try volume(named: kept.volume)
       // The client works beside the volume's directory, so that has to be its own.
@@ -100,7 +100,7 @@ extension TaskPreparation {
       else {
         throw TaskFailure(.setup, "volumes: \(KeptPath.metaKey) needs a writable volume of the plugin mkdir")
       }
-      return TaskMount(source: volume.path, destination: kept.path, isReadOnly: false, mode: "")
+      return KeptPlace(kept: kept, directory: volume.path)
     }
   }
 

@@ -59,8 +59,7 @@ public struct TaskSpecification: Hashable, Sendable {
   public var files: [File] = []
   /// The volumes that the task mounts.
   public var mounts: [TaskMount] = []
-  /// For each `KeptPath`, its volume as the source.
-  public var keptPaths: [TaskMount] = []
+  public var keptPaths: [KeptPlace] = []
   /// Nil unless the task is the container of a Compose service.
   public var service: ServiceInstance?
   /// Nil unless the task is a CSI plugin.

@@ -13,6 +13,8 @@ import Workload
 final class DockerGarbageCollector {
   /// The container names of current tasks.
   var expected: () -> Set<String> = { [] }
+  /// The names of the containers from which `SourceTrees` is reading an image.
+  var readers: Set<String> = []
   /// Allocations without saved state. Their containers are kept, because the servers may still want them to run.
   var exemptAllocations: Set<AllocationID> = []
   /// Callbacks by container ID. Each is called once if its container is found running without any network.
@@ -60,7 +62,7 @@ final class DockerGarbageCollector {
 
   private func sweepContainers(_ containers: [Container]) async throws {
     guard settings.docker.removesDanglingContainers else { return }
-    let expected = expected()
+    let expected = expected().union(readers)
     let dangling = containers.filter { !expected.contains($0.name) && isDangling($0) }
     // The list of volumes may have been lost with the data directory.
     adopt(volumes: dangling.flatMap(\.volumes).filter { ImageVolume.owner(of: $0) != nil })

@@ -88,9 +88,13 @@ final class DockerTask: DriverTask {
 
   // MARK: Commands
 
-  func start() { step { $0.start() } }
+  func start() {
+    images.trees.begin(specification)
+    step { $0.start() }
+  }
 
   func recover() {
+    images.trees.begin(specification)
     if let process = record.process { watch(process) }
     if record.container != nil { standby.watch(specification.id) }
     direct.resume()
@@ -115,7 +119,7 @@ final class DockerTask: DriverTask {
   /// See `WrittenFiles.list`.
   func written(at path: String, completion: @escaping (Result<[FileListing], any Error>) -> Void) {
     images.tasks.start { [self] in
-      try await WrittenFiles.list(at: path, of: specification, in: machine.container, engine)
+      try await WrittenFiles.list(at: path, of: specification, in: machine.container, images.trees, engine)
     } completion: {
       completion($0)
     }
@@ -137,6 +141,7 @@ final class DockerTask: DriverTask {
 
   /// The engine completes the removal even after the agent has exited.
   func kill() {
+    images.trees.end(specification, tidies: true, warn: networkWatch.warn)
     pins.release()
     standby.remove(specification.id)
     direct.remove()
@@ -215,6 +220,10 @@ final class DockerTask: DriverTask {
       }
       detach()
       images.garbageCollector.images.held[specification.id] = nil
+      // The services that follow a successful step need the tree as the step has left it.
+      var isFinishedStep: Bool = false
+      if case .exited(let exit) = outcome { isFinishedStep = specification.runsOnce && exit.code == 0 }
+      images.trees.end(specification, tidies: !isFinishedStep, warn: networkWatch.warn)
       standby.remove(specification.id)
       // Copying from a container that is kept needs the sources of its mounts, though not their content.
       pins.release(leavingMountPoints: specification.keepsContainer)
@@ -422,7 +431,8 @@ final class DockerTask: DriverTask {
       let kept: KeptMounts = KeptMounts(task: specification, config: config, allocations: allocations, engine: engine)
       let hasFiles: Bool = !specification.keptPaths.isEmpty || !image.volumes.isEmpty
       let former: KeptMounts.FormerContainer? = hasFiles ? try await kept.formerContainer() : nil
-      let outcome: KeptMounts.Outcome = try await kept.provide(from: image, after: former)
+      var outcome: KeptMounts.Outcome = try await kept.provide(from: image, after: former)
+      try await images.trees.provide(for: specification, image: image.id, after: former, to: &outcome)
       keptMounts = outcome.mounts
       inheritedVolumes = (former?.imageVolumes ?? []).map(\.volume).filter { !KeptPath.isThrowAway($0.path) }
       for remark in outcome.remarks { warn(remark) }
@@ -500,7 +510,7 @@ final class DockerTask: DriverTask {
       }
       let pinned = try pins.pinSources(
         in: body, allowsVolumes: settings.allowsVolumes, hostVolumes: specification.mounts.map(\.source),
-        keptVolumes: specification.keptPaths.map(\.source), on: request.engine)
+        keptVolumes: specification.keptPaths.map(\.directory), on: request.engine)
       try request.rejectSeparatorsInMounts(in: pinned)
       let complete = addDirectOutput(to: try pins.provide(request.tmpfsMounts, in: pinned), of: request, image: image)
       let volumes = ImageVolume.all(
@@ -509,7 +519,7 @@ final class DockerTask: DriverTask {
       images.garbageCollector.adopt(volumes: volumes.map(\.name))
       // The status names those of a Compose service, and its next deploy takes them over.
       volumeWarning = specification.service == nil ? volumes.warning : nil
-      return volumes.mounted(in: complete)
+      return specification.addingTrees(among: keptMounts, to: volumes.mounted(in: complete))
     } catch {
       guard error.step == .driver else { throw error }
       let subject = "image \"\(request.config.image)\" (\"\(image.id)\")"

@@ -37,6 +37,7 @@ final class ImageStore {
   let tasks: LoopTasks
   let garbageCollector: DockerGarbageCollector
   let blobs: BlobStore
+  let trees: SourceTrees
   /// Knows the tenants.
   weak var privateNetwork: PrivateNetworkShell?
   private var owners: ImageOwners
@@ -61,6 +62,7 @@ final class ImageStore {
     blobs = BlobStore(path: BlobStore.path(in: settings.records), tasks)
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     garbageCollector = DockerGarbageCollector(settings, locks: locks, tasks)
+    trees = SourceTrees(allocations: settings.allocations, engine, tasks, garbageCollector)
     pulls = ImagePull(engine, tasks)
     ownersFile = CollectorFile(path: settings.records + "/image-owners")
     owners = ImageOwners(lines: ownersFile.read())

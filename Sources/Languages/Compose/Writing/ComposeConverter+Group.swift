@@ -22,6 +22,9 @@ extension ComposeConverter {
           + "instances can share its files, as with uploads but not with a database, add "
           + "deploy: {update_config: {order: start-first}}.", at: service.value)
     }
+    if service.sourceState == .awaitsTakeover, service.sharesTreeWithCanary {
+      note("This release stops \(service.name) first, to take over what it has among its sources.", at: service.value)
+    }
     if let text = service.addressNote(names: names(of: service), among: services) {
       note(text, at: service["deploy"]?["replicas"] ?? service.value)
     }

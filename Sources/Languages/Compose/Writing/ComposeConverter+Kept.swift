@@ -6,18 +6,17 @@ import Workload
 extension ComposeConverter {
   /// Keeps a folder for each replica, as Docker keeps a volume without a name.
   func keepFolder(_ path: String, of service: ComposeService) {
-    guard !KeptPath.isThrowAway(path), !service.kept.contains(where: { $0.path == path }) else { return }
+    guard !KeptPath.isThrowAway(path), !service.kept.contains(where: { $0.entry.path == path }) else { return }
     let volume: ComposeVolume = keptVolume("service:" + service.name, label: service.name.slug + "-own", for: service)
     // Each replica has entries of its own.
     volume.writers = 2
-    service.kept.append((volume, path, isOwn: true))
+    service.kept.append((volume, KeptPath(volume: volume.label, path: path), isOwn: true))
   }
 
   /// Keeps `ComposeHost.keptFolders`, where the file mounts nothing. Call it after the service's mounts are read.
   func keepFurtherFolders(of service: ComposeService) {
-    let bound: [String] = service.binds.flatMap { $0.fields(":").dropFirst().prefix(1) }
-    let taken: [String] = (bound + service.mounts.map(\.target) + service.tmpfs.map(\.target)).map(\.normalizedPath)
-    for path in Set((host.keptFolders[service.name] ?? []).map(\.normalizedPath)).subtracting(taken).sorted() {
+    for path in Set((host.keptFolders[service.name] ?? []).map(\.normalizedPath)).subtracting(service.targets).sorted()
+    {
       // An image may name any text, and the client would interpolate a `$`.
       let isPlain: Bool =
         path.hasPrefix("/") && path != "/" && !path.utf8.contains { $0 < 0x20 || "$:,\"".utf8.contains($0) }
@@ -34,12 +33,12 @@ extension ComposeConverter {
         let volume: ComposeVolume = keptVolume(
           "sent:" + mount.source, label: name.isEmpty ? "files" : name, for: service)
         if !service.kept.contains(where: { $0.volume === volume }) { volume.writers += service.count }
-        service.kept.append((volume, mount.target, isOwn: false))
+        service.kept.append((volume, KeptPath(volume: volume.label, path: mount.target), isOwn: false))
       }
     }
   }
 
-  private func keptVolume(_ source: String, label wanted: String, for service: ComposeService) -> ComposeVolume {
+  func keptVolume(_ source: String, label wanted: String, for service: ComposeService) -> ComposeVolume {
     let former: String? = host.running?.sources.filter { $0.value == source }.keys.min()
     let label: String = labels[source] ?? former ?? wanted.unlike(takenLabels)
     labels[source] = label

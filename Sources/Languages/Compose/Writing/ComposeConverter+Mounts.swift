@@ -15,7 +15,10 @@ extension ComposeConverter {
     case volume
     case files([MountedFile])
     case zoneOfHost
-    case leftOut(note: String)
+    /// The image has the files. The note is for a mount that is left out.
+    case inImage(note: String)
+    /// The image of another service has them.
+    case inOtherImage
     case refused(String)
   }
 
@@ -87,7 +90,7 @@ extension ComposeConverter {
       return service.tmpfs.append((target, try entry["tmpfs"]?["size"]?.byteCount()))
     }
     guard let parsed = mountEntry(entry, at: target, for: service) else {
-      return keepFolder(target, of: service)
+      return KeptPath.isThrowAway(target) ? service.scratchFolders.append(target) : keepFolder(target, of: service)
     }
     if let path = parsed.path { return try bind(path, parsed) }
     let (source, isReadOnly) = (parsed.source, parsed.isReadOnly)
@@ -189,9 +192,16 @@ extension ComposeConverter {
       if wasVolume == true || (wasSent != true && !isSourceCode(path, of: service)) { fate = .volume }
     }
     switch fate {
-    case .leftOut(let text):
+    case .inImage(let text) where !writtenSources.contains(entry.source) || KeptPath.isThrowAway(entry.target):
       note(text, at: value)
-      if !entry.isReadOnly { sourceMounts[service.name, default: []].append(entry.target) }
+    case .inImage:
+      service.sourceMounts.append((entry.source, entry.target, entry.isReadOnly, isInImage: true))
+      note(
+        "The sources come from the build, so the image has to contain them. What is written there is kept in a volume, "
+          + "so the service stays on one host. To free it, remove the mount, or add :ro in every service.", at: value)
+    case .inOtherImage:
+      service.sourceMounts.append((entry.source, entry.target, entry.isReadOnly, isInImage: false))
+      note("\(service.name) shares these sources with the service that is built from them, on one host.", at: value)
     case .zoneOfHost:
       service.binds.append("\(path):\(path):ro")
       service.hasHostZone = true
@@ -243,12 +253,27 @@ extension ComposeConverter {
     return if case .volume = fate(of: path, entry, isNested: isNested) { true } else { false }
   }
 
+  /// Whether the entry's service may write to a source that its image has.
+  func writesToSources(_ entry: ComposeMountEntry) -> Bool {
+    guard let path: String = entry.path, entry.service["build"] != nil, !entry.isReadOnly,
+      !KeptPath.isThrowAway(entry.target), labels[entry.source] == nil || isSourceCode(path, of: entry.service)
+    else { return false }
+    return if case .inImage = ownFate(of: path, entry, isNested: false) { true } else { false }
+  }
+
   private func isSourceCode(_ path: String, of service: ComposeService) -> Bool {
     images.context(of: service)?.isWithin(path) == true
   }
 
   /// The guess for a path that is no volume yet.
   private func fate(of path: String, _ entry: ComposeMountEntry, isNested: Bool) -> Fate {
+    let own: Fate = ownFate(of: path, entry, isNested: isNested)
+    if case .inImage = own { return own }
+    return writtenSources.contains(entry.source) ? .inOtherImage : own
+  }
+
+  /// The same, if no other service had the mount.
+  private func ownFate(of path: String, _ entry: ComposeMountEntry, isNested: Bool) -> Fate {
     let (shown, target) = (host.relative(path), entry.target)
     guard entry.isOwn || !Self.belongsToSystem(path) else {
       if ReleaseRules.zoneFiles.contains(path), path == target { return .zoneOfHost }
@@ -295,7 +320,7 @@ extension ComposeConverter {
 
   /// Files for development mount the sources over their copy in the image, which some images therefore lack.
   private func fate(ofSource path: String, _ entry: ComposeMountEntry, note: String) -> Fate {
-    guard !images.mayCopy(path, for: entry.service) else { return .leftOut(note: note) }
+    guard !images.mayCopy(path, for: entry.service) else { return .inImage(note: note) }
     let otherStage: String = entry.service["build"]?["target"] == nil ? "" : ", or build a later stage than this target"
     return .refused(
       "The hosts do not have \(host.relative(path)). COPY it to \(entry.target) in the Dockerfile\(otherStage).")

@@ -77,7 +77,7 @@ extension ComposeConverter {
     }
     if !service.kept.isEmpty {
       task.comment("The host keeps these paths of the container in those volumes.")
-      let lines: String = service.kept.map { "\($0.volume.label):\($0.path)" }.joined(separator: "\n")
+      let lines: String = service.kept.map(\.entry.line).joined(separator: "\n")
       task.set("meta", map: [(KeptPath.metaKey, lines)])
     }
     task.append(service.templates)

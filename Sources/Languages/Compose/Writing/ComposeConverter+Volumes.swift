@@ -34,13 +34,14 @@ struct ComposeMountEntry {
 /// Which sources are volumes, and which volume each one is. That depends neither on the order of the file, nor on what
 /// this machine has at a path that is a volume already.
 extension ComposeConverter {
-  /// Sets `labels` and `mountEntries`.
+  /// Sets `labels`, `mountEntries` and `writtenSources`.
   func chooseVolumes() {
     let entries = services.flatMap { service in
       volumeEntries(of: service).compactMap { mountEntry($0.value, at: $0.target, for: service) }
     }
     mountEntries = entries
     keepRunningVolumes(entries)
+    writtenSources = Set(entries.filter(writesToSources).map(\.source))
     var new = entries.filter { labels[$0.source] == nil && wantsVolume($0, isNested: false) }
     // Who reads a folder above or below a volume wants to see that volume, and not this machine's copy.
     let sources = labels.keys + new.map(\.source)

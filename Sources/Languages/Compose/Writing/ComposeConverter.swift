@@ -16,8 +16,8 @@ final class ComposeConverter {
   /// Those of all services.
   var mountEntries: [ComposeMountEntry] = []
   var mounts: [ComposeMount] = []
-  /// See `ComposeConversion.sourceMounts`.
-  var sourceMounts: [String: [String]] = [:]
+  /// The sources that some service has in its image, and may write to.
+  var writtenSources: Set<String> = []
   var routes: [ComposeConversion.Route] = []
   let secrets: ComposeSecrets
   /// See `ComposeConversion.secretFiles`.
@@ -94,8 +94,9 @@ final class ComposeConverter {
     for service in services where service.count > 0 {
       service.ports = try publicPorts(of: service, usesIngress: usesIngress)
     }
-    ComposeRelease.chooseCanaries(among: services)
     let builds = try images.choose()
+    keepSources()
+    ComposeRelease.chooseCanaries(among: services)
     var groups = JobText()
     for service in services { try groups.block("group", service.name) { try writeGroup(service, to: &$0) } }
     noteTheRest()
@@ -118,7 +119,7 @@ final class ComposeConverter {
       volumes: volumes.map {
         .init(name: name(of: $0), specification: specification(of: $0).text)
       }, mounts: mounts, sources: Dictionary(uniqueKeysWithValues: volumes.map { ($0.label, $0.source) }),
-      sourceMounts: sourceMounts, hosts: hosts, builds: builds, routes: routes.distinct, notes: notes.lines,
+      hosts: hosts, builds: builds, routes: routes.distinct, notes: notes.lines,
       files: project.files, outsideFiles: fence.outsideFiles.sorted(), secretFiles: secretFiles.sorted(),
       inactiveServices: (project.root.peek("services")?.members ?? []).map(\.name).filter { !active.contains($0) },
       localImages: unpulled.map(\.image))
@@ -155,8 +156,7 @@ final class ComposeConverter {
   }
 
   private func requireFreeTargets(of service: ComposeService) throws {
-    let bound = service.binds.flatMap { $0.fields(":").dropFirst().prefix(1) }
-    let targets = bound + service.mounts.map(\.target) + service.tmpfs.map(\.target) + service.kept.map(\.path)
+    let targets = service.targets + service.kept.map(\.entry.path)
     guard let taken = targets.map(\.normalizedPath).first(where: Self.reservedTargets.contains) else { return }
     throw ComposeError(
       "\(service.name) cannot mount \(taken), because every task has a folder of its own there. Choose another path, "

@@ -1,4 +1,5 @@
 import Base
+import Workload
 
 /// How a service is restarted and replaced.
 struct ComposeRelease {
@@ -35,15 +36,19 @@ struct ComposeRelease {
       let fronts = pairs.filter { $0.backend === service }.map(\.front)
       let partners = fronts + pairs.filter { $0.front === service }.map(\.backend)
       // What a web server shares with its backend are files to serve. Any other volume may hold a database.
-      let written = service.mounts.filter { !$0.isReadOnly }.map(\.volume) + service.kept.map(\.volume)
+      let kept: [ComposeVolume] = service.kept.filter { $0.entry.kind == .plain }.map(\.volume)
+      let written = service.mounts.filter { !$0.isReadOnly }.map(\.volume) + kept
       // A canary would share the folders of the replica that it replaces.
       let mayShare: Bool = service.count > 1 && !service.kept.contains(where: \.isOwn)
       let isShared = written.allSatisfy { volume in partners.contains { $0.mounts.contains { $0.volume === volume } } }
       // A canary would wait for a second card.
       let wouldGain = (!service.endpoints.isEmpty || !fronts.isEmpty) && !service.wantsDevices
       let order = service["deploy"]?["update_config"]?["order"]
-      service.hasCanary = order.map { $0.text == "start-first" } ?? (wouldGain && (isShared || mayShare))
-      service.pausesForVolume = wouldGain && !service.hasCanary && order == nil
+      let mayOverlap: Bool = (isShared || mayShare) && !service.sharesTreeWithCanary
+      // Whatever the file says, a write after the copy would be lost.
+      let isCopied: Bool = service.sourceState == .awaitsTakeover && service.sharesTreeWithCanary
+      service.hasCanary = !isCopied && (order.map { $0.text == "start-first" } ?? (wouldGain && mayOverlap))
+      service.pausesForVolume = wouldGain && !service.hasCanary && order == nil && !isCopied
       for volume in written where service.hasCanary { volume.writers += 1 }
     }
   }

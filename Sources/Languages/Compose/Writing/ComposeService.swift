@@ -1,5 +1,6 @@
 import Base
 import IngressRecords
+import Workload
 
 /// A service of a Compose file, and what has been decided about it.
 final class ComposeService {
@@ -50,8 +51,14 @@ final class ComposeService {
   /// The image without its tag, and without the name of Docker's registry.
   let repository: String
   var mounts: [(volume: ComposeVolume, target: String, isReadOnly: Bool)] = []
-  /// Its `KeptPath`s. One that `isOwn` belongs to each replica, and the others hold sent files.
-  var kept: [(volume: ComposeVolume, path: String, isOwn: Bool)] = []
+  /// Its `KeptPath`s. One that `isOwn` belongs to each replica, and the other plain ones hold sent files.
+  var kept: [(volume: ComposeVolume, entry: KeptPath, isOwn: Bool)] = []
+  /// Its mounts of `ComposeConverter.writtenSources`, each with whether its build copies that source.
+  var sourceMounts: [(source: String, target: String, isReadOnly: Bool, isInImage: Bool)] = []
+  /// The targets of its volumes without a name that are throw-away folders.
+  var scratchFolders: [String] = []
+  /// See `ComposeHost.sourceStates`.
+  var sourceState: ComposeHost.SourceState?
   /// The entries of its `volumes` whose files travel with the job.
   var sentMounts: [(source: String, target: String, mayBeWritten: Bool)] = []
   /// The volumes that get their first content from its image.
@@ -120,6 +127,12 @@ final class ComposeService {
     guard value.peek("network_mode") == nil else { return [] }
     let named: [String] = (value.peek("networks")?.members ?? []).map(\.name)
     return named.isEmpty ? ["default"] : Set(named)
+  }
+
+  /// The paths at which the file mounts something, apart from volumes without a name.
+  var targets: [String] {
+    let bound: [String] = binds.flatMap { $0.fields(":").dropFirst().prefix(1) }
+    return (bound + mounts.map(\.target) + tmpfs.map(\.target) + sourceMounts.map(\.target)).map(\.normalizedPath)
   }
 
   var isOnHost: Bool { value["network_mode"]?.text == "host" }

@@ -187,7 +187,7 @@ struct Application {
     volumeFiles = conversion.volumes.map { ($0.name, Array($0.specification.utf8)) }
     (inputs.hosts, origin.hosts, mounts) = (conversion.hosts, conversion.hosts, conversion.mounts)
     origin.mounts = Set(mounts)
-    (sources, origin.sourceMounts) = (conversion.sources, conversion.sourceMounts)
+    sources = conversion.sources
   }
 
   /// Whether the job has the file that is spelled as this source.

@@ -57,8 +57,6 @@ struct ApplicationRecord {
     var digests: [String: String] = [:]
     /// The paths that each image declares as a `VOLUME`, by its name.
     var imageVolumes: [String: [String]] = [:]
-    /// By service, the paths among its mounted sources that a volume had taken over when the job was removed.
-    var takenOver: [String: [String]] = [:]
     /// The hashes of the notes that were shown.
     var notes: [String] = []
   }
@@ -127,8 +125,7 @@ struct ApplicationRecord {
     inputs = Inputs(
       paths: lines(items["paths"]), hosts: lines(items["hosts"]), uncommitted: latest,
       repository: items["repository", default: ""], digests: map("image:"),
-      imageVolumes: map("declares:").mapValues(lines), takenOver: map(Self.takenOverPrefix).mapValues(lines),
-      notes: lines(items["notes"]))
+      imageVolumes: map("declares:").mapValues(lines), notes: lines(items["notes"]))
     recentInputs = [latest] + map("inputs:").values.map(parsed).sorted { $0.number > $1.number }
     volumes = lines(items["volumes"])
     secretOrigins = map("secret:").mapValues { String($0.prefix(ApplicationSecrets.markLength)) }
@@ -137,8 +134,6 @@ struct ApplicationRecord {
     amendment = (Int64(items["origin-index", default: ""]) ?? 0, items["origin", default: ""])
   }
 
-  static let takenOverPrefix: String = "keeps:"
-
   /// The items to store. Those that a later version has added stay as they are.
   var items: [String: String] {
     let latest = inputs.uncommitted
@@ -146,7 +141,6 @@ struct ApplicationRecord {
       "file:": [:], "image:": inputs.digests, "secret:": secretOrigins, "source:": sources,
       "owners:": secretOwners.mapValues { $0.sorted().joined(separator: "\n") }, "inputs:": [:],
       "declares:": inputs.imageVolumes.mapValues { $0.joined(separator: "\n") },
-      Self.takenOverPrefix: inputs.takenOver.mapValues { $0.joined(separator: "\n") },
     ]
     var items = former.filter { item in item.key != "variables" && !maps.keys.contains { item.key.hasPrefix($0) } }
     for (prefix, map) in maps {

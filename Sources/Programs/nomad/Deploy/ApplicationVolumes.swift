@@ -7,7 +7,7 @@ struct ApplicationVolumes {
   private let namespace: String
   /// The namespace's dynamic host volumes.
   private(set) var existing: [VolumeView]
-  /// The application's live instances.
+  /// The application's live instances, first those that have written files for a volume to take over.
   private let instances: [AllocationView]
   private var specifications: [String: RequestBody<VolumeField>] = [:]
   private var missing: [String] = []
@@ -23,7 +23,13 @@ struct ApplicationVolumes {
     self.client = client
     namespace = running.namespace
     existing = try running.volumes ?? VolumeKind.host.list(client)
-    instances = running.instances.filter(\.isLiveAllocation)
+    let live: [AllocationView] = running.instances.filter(\.isLiveAllocation)
+    func hasWritten(_ instance: AllocationView) -> Bool {
+      running.written.answers.contains {
+        $0.service == instance.taskGroup && $0.node == instance.nodeID && !$0.paths.isEmpty
+      }
+    }
+    instances = live.filter(hasWritten) + live.filter { !hasWritten($0) }
     for (name, bytes) in application.volumeFiles {
       if let volume = try Self.read(bytes, file: name) { specifications[volume.json.text("Name")] = volume }
     }

@@ -9,8 +9,8 @@ extension Checkout {
     let application: Application
     let running: RunningApplication
     let client: APIClient
-    /// Converts a Compose file again, with these `ComposeHost.keptFolders`.
-    var reread: (([String: [String]]) throws -> Application)?
+    /// Converts a Compose file again, in view of this data.
+    var reread: ((KeptData) throws -> Application)?
   }
 
   /// Nil after printing what is wrong with a job file.
@@ -30,8 +30,8 @@ extension Checkout {
       if paths.isEmpty, let usual, !jobFiles.isEmpty, !running.record.variable.exists {
         paths = [usual] + jobFiles
       } else if paths.allSatisfy(\.isYAML) {
-        let read: ([String: [String]]) throws -> Application = try composeReader(paths, running, client)
-        return Reading(application: try read([:]), running: running, client: client, reread: read)
+        let read: (KeptData) throws -> Application = try composeReader(paths, running, client)
+        return Reading(application: try read(KeptData()), running: running, client: client, reread: read)
       }
     }
     guard paths.count == 1 else {
@@ -78,7 +78,7 @@ extension Checkout {
   }
 
   private func composeReader(_ paths: [String], _ running: RunningApplication, _ client: APIClient) throws
-    -> ([String: [String]]) throws -> Application
+    -> (KeptData) throws -> Application
   {
     let call = invocation
     if let flag = [FlagName.var, .varFile].first(where: call.flags.isGiven) {
@@ -93,9 +93,10 @@ extension Checkout {
     workplace.isPipeline = identity.place.isEmpty || !["", "false", "0"].contains(call.environment("CI") ?? "")
     workplace.tracked = tracked
     let hosts = call.flags.isGiven(.host) ? call.flags.strings(.host).filter { !$0.isEmpty } : nil
-    return { [workplace] keptFolders in
+    return { [workplace] kept in
       var workplace: Workplace = workplace
-      workplace.host.keptFolders = keptFolders
+      workplace.host.keptFolders = kept.folders
+      workplace.host.sourceStates = kept.sourceStates
       var application = try Application(compose: paths, hosts: hosts, at: workplace, running)
       application.volumeAmendments = try volumeFiles()
       application.hasGivenName = call.flags.isGiven(.name)

@@ -65,25 +65,23 @@ struct DeployCommand {
     var (application, running, client) = (reading.application, reading.running, reading.client)
     if application.isCompose { try requireOwnHostNames(application.job, running, client) }
     var images = try ApplicationImages(for: application, replacing: running.current, client, checkout.invocation)
-    var keptFolders: [String: [String]] = [:]
+    var kept: KeptData = KeptData()
     var shownNotes: [String] = call.flags.bool(.verbose) ? [] : application.inputs.notes
     printRememberedFiles(of: application, call)
 
-    /// Gives the application the volumes that its images ask for. Returns false if it had them.
-    func keepFolders() throws -> Bool {
+    /// Fits the application to its images' volumes and to the data among its sources. Returns false if it did fit.
+    func keepData(isChanged: Bool) throws -> Bool {
       // Read anew after the builds, during which the services go on writing.
-      if application.isCompose {
-        running.written = try WrittenPaths.read(below: application.origin.sourceMounts, running, client)
-      }
-      let wanted = WrittenPaths.keptFolders(of: application, running, declared: images.declaredVolumes)
-      let former = exchange(&keptFolders, with: wanted)
+      if application.isCompose { running.written = try WrittenPaths(of: running, for: application.job, client) }
+      let wanted: KeptData = KeptData(
+        for: application.job, running, isChanged: isChanged, declared: images.declaredVolumes)
+      let former: KeptData = exchange(&kept, with: wanted)
       if wanted != former, let reread = reading.reread { application = try reread(wanted) }
       (application.inputs.digests, application.inputs.imageVolumes) = (images.digests, images.volumes)
-      application.inputs.takenOver = running.current == nil ? running.record.inputs.takenOver : [:]
       printNotes(of: &application, except: &shownNotes, call)
       return wanted != former && reading.reread != nil
     }
-    _ = try keepFolders()
+    _ = try keepData(isChanged: false)
     var volumes = try ApplicationVolumes(for: application, running, client)
 
     func decide(_ compare: (JobView) throws -> DiffView) rethrows -> DeployPlan {
@@ -116,7 +114,7 @@ struct DeployCommand {
         let (earlier, unbuilt) = (plan, images)
         try images.build(versions: running.versions, checkout.invocation)
         var base: DeployPlan = earlier
-        if try keepFolders() {
+        if try keepData(isChanged: decide(earlier.diff(withBuildsOf:)).isChanged) {
           volumes = try ApplicationVolumes(for: application, running, client)
           var former: Application = application
           former.submitted.job = unbuilt.pinned(application.job)

@@ -20,6 +20,7 @@ struct DeployLoss: Equatable {
     let comparison = Comparison(application, running)
     var losses = comparison.otherApplication + comparison.names + comparison.volumes + comparison.hiddenFolders
     losses += comparison.files + comparison.keptPaths + comparison.editedFiles + comparison.unkept(diff, homes: homes)
+    losses += comparison.hiddenSourceData + comparison.strandedSourceData(homes: homes)
     losses += application.blankedSecrets.map {
       .init(name: $0, text: "the secret \($0), which is empty here, would go")
     }
@@ -157,7 +158,9 @@ private struct Comparison {
     return running.mounts.filter { old in
       let heirs = heirs(of: old.service)
       let sent = application.mounts.filter { heirs.contains($0.service) && $0.label == nil }
-      return old.label == nil && !heirs.isEmpty && !sent.contains { $0.target == old.target || $0.source == old.source }
+      let trees: [String] = newGroups.filter { heirs.contains($0.name) }.flatMap(\.trees).map(\.path)
+      return old.label == nil && !heirs.isEmpty && !trees.contains(old.target)
+        && !sent.contains { $0.target == old.target || $0.source == old.source }
     }.map { .init(name: "\($0.service):\($0.target)", text: "\($0.service) would lose its file \($0.target)") }
   }
 
@@ -166,8 +169,8 @@ private struct Comparison {
     oldGroups.flatMap { old in
       let now = newGroups.filter { heirs(of: old.name).contains($0.name) }.flatMap(\.keptPaths)
       return old.keptPaths.filter { kept in
-        !now.contains { $0.volume == kept.volume && ($0.path == kept.path || $0.isSent) }
-          && running.written[old.name]?[kept.path]?.isEmpty != true
+        !now.contains { $0.volume == kept.volume && ($0.path == kept.path || $0.isSent || $0.isTree) }
+          && running.written.paths(of: old.name, at: kept.path)?.isEmpty != true
       }.map {
         let text: String = "what \(old.name) has written to \($0.path) would be left behind in \($0.volume)"
         return DeployLoss(name: "\(old.name):\($0.path)", text: text)
@@ -187,7 +190,7 @@ private struct Comparison {
           }?
           .text
         }
-        return (running.written[old.name]?[kept.path] ?? []).map(\.path)
+        return (running.written.paths(of: old.name, at: kept.path) ?? [])
           .filter { text(of: $0, in: before) != text(of: $0, in: mounts) }.map {
             let text: String = "\(old.name) has changed \($0), which this checkout's file would replace"
             return DeployLoss(name: "\(old.name):\($0)", text: text)
@@ -206,19 +209,44 @@ private struct Comparison {
       let folders: [String] = running.imageVolumes(of: name).filter { path, node in
         !kept.contains { $0.path == path && homes[$0.volume, default: node] == node }
       }.map(\.path)
-      let files: [String] = (application.origin.sourceMounts[name] ?? []).flatMap { running.written[name]?[$0] ?? [] }
-        .map(
-          \.path
-        )
-        .filter { path in !kept.contains { (path + "/").hasPrefix($0.path + "/") } }
       return folders.sorted().map {
         let text = "\(name) would lose any files in \($0), which is a VOLUME of its image with no volume mounted"
         return DeployLoss(name: "\(name):\($0)", text: text)
       }
-        + files.map {
-          let text: String = "\(name) would lose the file \($0); to keep it, add that path to its volumes"
-          return DeployLoss(name: "\(name):\($0)", text: text)
+    }
+  }
+
+  /// A new mount inside a tree of sources covers what has been written there.
+  var hiddenSourceData: [DeployLoss] {
+    oldGroups.flatMap { old -> [DeployLoss] in
+      let heirs: [TaskGroupView] = newGroups.filter { self.heirs(of: old.name).contains($0.name) }
+      let known: [String] = running.mounts.filter { $0.service == old.name }.map(\.target) + old.keptPaths.map(\.path)
+      let wanted: [String] =
+        mounts.filter { heirs.map(\.name).contains($0.service) }.map(\.target) + heirs.flatMap(\.keptPaths).map(\.path)
+      return old.trees.flatMap { tree -> [DeployLoss] in
+        let written: [String] = (running.written.paths(of: old.name, at: tree.path) ?? []).map { $0 + "/" }
+        return wanted.filter { target in
+          target.hasPrefix(tree.path + "/") && !known.contains(target)
+            && written.contains { $0.hasPrefix(target + "/") || target.hasPrefix($0) }
+        }.map {
+          DeployLoss(name: "\(old.name):\($0)", text: "another mount would hide what \(old.name) has written to \($0)")
         }
+      }
+    }
+  }
+
+  /// A tree of sources takes over the files of the containers on its own host only.
+  func strandedSourceData(homes: [String: String]) -> [DeployLoss] {
+    running.written.answers.compactMap { answer in
+      func tree(in groups: [TaskGroupView]) -> String? {
+        groups.first { $0.name == answer.service }?.trees.first { $0.path == answer.target }?.volume
+      }
+      guard let path: String = answer.paths.first, tree(in: oldGroups) == nil, let volume: String = tree(in: newGroups),
+        let home: String = homes[volume] ?? running.volumes?.first(where: { $0.name == volume })?.nodeID,
+        home != answer.node
+      else { return nil }
+      let text: String = "\(answer.service) would lose files such as \(path), which are not on the host of \(volume)"
+      return DeployLoss(name: "\(answer.service):\(answer.target)", text: text)
     }
   }
 }

@@ -47,7 +47,6 @@ enum JobRemoveCommand {
     if data.isEmpty, !call.confirm("Remove \(name)?") { return 1 }
     let deletesData = try data.isEmpty || ask(about: data, of: name, call)
 
-    if let job { record.inputs.takenOver = WrittenPaths.takenOver(in: job) }
     guard try record.write(client) else { throw ClientError.overtaken }
     if let job {
       if !deletesData, !job.order.isEmpty { try stopInOrder(path, client, call) }
@@ -69,14 +68,6 @@ enum JobRemoveCommand {
       guard (200..<300).contains(response.status) else { throw ClientError(response) }
     }
     if !variables.isEmpty { call.console.print("Deleted its secrets.") }
-    // Without these, a deploy would not mount the volumes that an undo has brought back.
-    let places: [(String, String)] = record.inputs.takenOver.map {
-      (ApplicationRecord.takenOverPrefix + $0.key, $0.value.joined(separator: "\n"))
-    }
-    if !places.isEmpty, !volumes.isEmpty, !call.flags.bool(.erase) {
-      let body: RequestBody<VariableField> = [.items: JSONValue(textsByName: Dictionary(uniqueKeysWithValues: places))]
-      _ = try client.put("/v1/var/" + record.variable.path, [], body)
-    }
     if !call.flags.bool(.erase) { VolumeChanges(client: client, call: call).offerUndo(ofDeleting: volumes.map(\.id)) }
     return 0
   }

@@ -12,8 +12,6 @@ struct ReleaseOrigin: Equatable {
   var identity = CheckoutIdentity()
   /// Without their `files`.
   var mounts: Set<ComposeMount> = []
-  /// See `ComposeConversion.sourceMounts`.
-  var sourceMounts: [String: [String]] = [:]
   /// See `PrivateInputs.number`.
   var inputsNumber: Int64?
 
@@ -32,9 +30,6 @@ struct ReleaseOrigin: Equatable {
     identity = CheckoutIdentity(
       repository: json.text("Repository"), firstCommit: json.text("FirstCommit"), place: json.text("Place"))
     inputsNumber = json["Inputs"]?.integer
-    for service in json["Sources"]?.object?.members ?? [] {
-      sourceMounts[service.name] = json["Sources"]?.texts(service.name)
-    }
     for row in json.rows("Mounts") {
       var mount = ComposeMount(service: row.text("Service"), target: row.text("Target"))
       (mount.source, mount.isReadOnly, mount.label) = (row.text("Source"), row.flag("ReadOnly"), row["Label"]?.string)
@@ -54,8 +49,6 @@ struct ReleaseOrigin: Equatable {
       "Hosts": JSONValue(texts: hosts), "Repository": .string(identity.repository),
       "FirstCommit": .string(identity.firstCommit), "Place": .string(identity.place), "Mounts": .array(rows),
       "Inputs": inputsNumber.map(JSONValue.integer) ?? .null,
-      "Sources": .object(
-        JSONObject(members: sourceMounts.map { .init(name: $0.key, value: JSONValue(texts: $0.value)) }).sorted),
     ]
     return json.text()
   }

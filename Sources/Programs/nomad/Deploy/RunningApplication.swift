@@ -25,8 +25,7 @@ struct RunningApplication {
   private(set) var mounts: [ComposeMount] = []
   /// Those that should run, or have ended by themselves.
   var instances: [AllocationView] = []
-  /// By service, and by the target of a mount, what its running containers have written there; see `WrittenPaths`.
-  var written: [String: [String: [WrittenPaths.Entry]]] = [:]
+  var written: WrittenPaths = WrittenPaths()
   var plantedBug: PlantedBug?
 
   var current: JobView? { versions.first }
@@ -152,13 +151,18 @@ extension TaskGroupView {
   /// The task that has the group's name, as the container of a Compose service has.
   var service: TaskView? { tasks.first { $0.name == name } }
 
-  /// The `KeptPath`s of `service`, each with the name of its host volume, and whether it holds sent files.
-  var keptPaths: [(path: String, volume: String, isSent: Bool)] {
+  /// A `KeptPath` with the name of its host volume, and whether it holds sent files or a tree of sources.
+  typealias Kept = (path: String, volume: String, isSent: Bool, isTree: Bool)
+
+  var trees: [Kept] { keptPaths.filter(\.isTree) }
+
+  /// Those of `service`, without its scratch folders.
+  var keptPaths: [Kept] {
     let bound: [String] = (service?.config.texts("volumes") ?? []).flatMap {
       $0.split(separator: ":").dropFirst().prefix(1)
     }.map(String.init)
-    return KeptPath.all(in: service?.json["Meta"]?[KeptPath.metaKey]?.string).map {
-      ($0.path, volumes[$0.volume]?.source ?? "", bound.contains($0.path))
+    return KeptPath.all(in: service?.json["Meta"]?[KeptPath.metaKey]?.string).filter { $0.kind != .scratch }.map {
+      ($0.path, volumes[$0.volume]?.source ?? "", bound.contains($0.path) && !$0.isTree, $0.isTree)
     }
   }
 

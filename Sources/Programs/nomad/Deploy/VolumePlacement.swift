@@ -11,7 +11,7 @@ struct VolumePlacement {
   /// The namespace's volumes.
   let existing: [VolumeView]
   let nodes: [NodeView]
-  /// The application's live instances.
+  /// The application's live instances. Of those that will share a volume, the first chooses its host.
   var instances: [AllocationView] = []
 
   /// Each try costs a round trip.
@@ -38,12 +38,12 @@ struct VolumePlacement {
       return false
     }
     // A volume can take over the files of an instance only on its host.
-    for group in job.taskGroups {
-      guard let node: String = instances.first(where: { $0.taskGroup == group.name })?.nodeID else { continue }
+    for instance in instances {
+      guard let group: TaskGroupView = job.taskGroups.first(where: { $0.name == instance.taskGroup }) else { continue }
       let heirs: [VolumeView] = open.filter { volume in
         homes[volume.name] == nil && group.keptPaths.contains { $0.volume == volume.name }
       }
-      if !heirs.isEmpty { _ = try place(heirs, on: node) }
+      if !heirs.isEmpty { _ = try place(heirs, on: instance.nodeID) }
     }
     var rest = open.filter { homes[$0.name] == nil }
     if try rest.isEmpty || place(rest) { return homes }

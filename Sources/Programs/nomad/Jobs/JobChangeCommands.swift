@@ -90,8 +90,7 @@ enum JobChangeCommands {
       let versions = (try? reader.get(match.path + "/versions", as: JobVersionsView.self).versions) ?? []
       let target = versions.first { $0.version == version }
       let downgrades = target.map { ImpactWarnings.downgrades(from: versions[0], to: $0) } ?? []
-      let losses: [String] = try versions.first.map { try WrittenPaths.warnings(for: $0, reader) } ?? []
-      guard ImpactWarnings(match.client, call).confirm({ _ in downgrades + losses }) else { return 1 }
+      guard ImpactWarnings(match.client, call).confirm({ _ throws(ClientError) in downgrades }) else { return 1 }
       if call.flags.bool(.skipCanary) { return try revertWithoutCanaries(match, to: version, call) }
       let body: RequestBody<RevertField> = [.jobID: .string(match.id), .jobVersion: .integer(version)]
       let answer = try match.client.json(match.client.put(match.path + "/revert", [], body)).as(WriteReplyView.self)
@@ -214,14 +213,7 @@ enum JobChangeCommands {
       let isConfirmed = ImpactWarnings(match.client, call).confirmUnlessScripted { check throws(ClientError) in
         try check.warningsForScaling(match.path, group: group, to: count)
       }
-      let mayShrink: Bool = ImpactWarnings(match.client, call).confirm { check throws(ClientError) in
-        // A token may be allowed to scale a job, and not to read it.
-        guard isConfirmed, let job: JobView = try? check.client.get(match.path, as: JobView.self),
-          job.taskGroups.contains(where: { $0.name == group && $0.count ?? 0 > count })
-        else { return [] }
-        return try WrittenPaths.warnings(for: job, services: [group], check.client)
-      }
-      guard isConfirmed, mayShrink else { return 1 }
+      guard isConfirmed else { return 1 }
       let target: RequestBody<ScaleTargetField> = [.group: .string(group), .job: .string(match.id)]
       let body: RequestBody<ScaleField> = [
         .count: .integer(count), .target: target.json,

@@ -113,10 +113,6 @@ enum JobStopCommand {
     return call.attempt("Error deregistering job") {
       let job = try match.client.get(match.path, as: JobView.self)
       ImpactWarnings(match.client, call).warn { check throws(ClientError) in try check.warningsForStopping(job) }
-      let mayStop: Bool = ImpactWarnings(match.client, call).confirm { check throws(ClientError) in
-        try WrittenPaths.warnings(for: job, check.client)
-      }
-      guard mayStop else { return 1 }
       if match.id != argument, !call.flags.bool(.yes) {
         call.printNomadQuestion("Are you sure you want to stop job \"\(match.id)\"? [y/N] ")
         guard let answer = call.console.input() else { return call.fail("Failed to parse answer: EOF") }

@@ -32,11 +32,7 @@ struct RollingRestart {
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     let restart = RollingRestart(job: match.id, groups: call.flags.strings(.group), client: match.client)
     do throws(ClientError) {
-      var warnings = try restart.warnings()
-      // A token may be allowed to restart a job, and not to read it.
-      if let job = try? match.client.get(match.path, as: JobView.self) {
-        warnings += try WrittenPaths.warnings(for: job, services: call.flags.strings(.group), match.client)
-      }
+      let warnings = try restart.warnings()
       guard ImpactWarnings(match.client, call).confirm({ _ in warnings }) else { return 1 }
       let reply = try restart.begin()
       call.console.print("The servers are restarting the job, and continue if this command ends.")

@@ -30,6 +30,8 @@ PLACES = {
     "/settings/markers": "./settings:/settings", "/uploads/markers": "./uploads:/uploads",
 }
 WORKER_PLACES = ["/own/markers", "/declared/markers", "/queue/markers"]
+# A service that is built from its mounted sources writes to the top, to a folder of the checkout, and to a new one.
+BUILT_PLACES = ["/app/markers", "/app/media/markers", "/app/new/markers"]
 EVENTS = ["crash", "crashes", "engine", "reboot", "stop", "restart", "setting", "image", "rollback", "scaling",
           "collection", "registry"]
 COUNT = int(os.environ.get("HISTORIES", 2))
@@ -49,11 +51,12 @@ class Side:
     killed = ""
 
     def __init__(self, name, places):
-        self.host, self.places = Host(name), {"store": places, "worker": WORKER_PLACES}
+        self.host, self.places = Host(name), {"store": places, "worker": WORKER_PLACES, "built": BUILT_PLACES}
         self.host.run(f"ip route add default via {sandbox.ADDRESS}")
-        start_docker([self.host], [], FLAGS)
-        self.host.run("mkdir -p shop/settings shop/uploads && cd shop && touch app.sqlite"
-                      " && echo first | tee notes.txt >settings/site.conf")
+        start_docker([self.host], [Image("busybox:1")], FLAGS)
+        self.host.run("mkdir -p shop/settings shop/uploads shop/app/media && cd shop && touch app.sqlite"
+                      " && echo first | tee notes.txt >settings/site.conf && touch app/media/empty")
+        (self.host.root / "shop/app/Dockerfile").write_text("FROM busybox:1\nCOPY . /app\n")
 
     def run(self, command):
         return self.host.run(f"cd shop; {command}")
@@ -61,11 +64,13 @@ class Side:
     def write(self, edition, setting):
         volumes = [PLACES[place] for place in self.places["store"] if PLACES[place]]
         common = f'image: "{REGISTRY}/store{edition}:1", {IDLE}, environment: {{SETTING: "{setting}"}}'
+        (self.host.root / "shop/app/edition").write_text(f"{edition}\n")
         (self.host.root / "shop/compose.yaml").write_text(f"""name: shop
 volumes: {{named: {{}}}}
 services:
   store: {{{common}, volumes: {volumes}}}
   worker: {{{common}, volumes: [/queue]}}
+  built: {{build: app, {IDLE}, environment: {{SETTING: "{setting}"}}, volumes: ["./app:/app"]}}
 """)
 
     def inside(self, service, script):
@@ -73,12 +78,13 @@ services:
 
     def mark(self, marker):
         for service, places in self.places.items():
-            eventually(lambda: self.inside(service, "; ".join(f"echo {marker} >>{place}" for place in places)), 120)
+            script = "; ".join(f"mkdir -p {os.path.dirname(place)}; echo {marker} >>{place}" for place in places)
+            eventually(lambda: self.inside(service, script), 120)
 
     def markers(self):
         found = set()
         for service, places in self.places.items():
-            script = f"grep -H . {' '.join(places)} /declared/seed /edition || true; echo setting $SETTING"
+            script = f"grep -H . {' '.join(places)} /declared/seed /edition /app/edition || true; echo setting $SETTING"
             lines = eventually(lambda: self.inside(service, script), 120).splitlines()
             found |= {f"{service} {line}" for line in lines}
         return found
@@ -105,6 +111,8 @@ class Compose(Side):
     def __init__(self, places, options):
         super().__init__("laptop", places)
         shutil.copy(options.compose, self.host.root)
+        # Compose itself would need buildx. The mount hides the image's files, so one build serves every release.
+        self.run("docker build -t shop-built app")
 
     def container(self, service):
         return f"shop-{service}-1"
@@ -212,3 +220,4 @@ def test_history(package, options, number):
             side.mark(f"after-{event}-{step}")
     # The oracle must have something to say.
     assert "store /declared/markers:after-setting-0" in compose.markers()
+    assert "built /app/new/markers:after-setting-0" in compose.markers()

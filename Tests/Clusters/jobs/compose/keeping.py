@@ -13,6 +13,8 @@ from .faithful import IDLE, Folder
 
 STEPS = Steps()
 STORE = ("store:1", "VOLUME /declared")
+DOCKERFILE = "FROM busybox:1\nCOPY . /app\n"
+BUILT = "build: ., command: sh /app/code, stop_signal: SIGKILL, restart: always"
 
 
 def start(images=()):
@@ -26,8 +28,8 @@ def web(volumes, rest="", image="busybox:1"):
     return f'  web: {{image: "{image}", {IDLE}, volumes: {volumes}, {rest}}}'
 
 
-def write(app, path, text):
-    app.run(f"nomad exec {app.name} web sh -c 'mkdir -p $(dirname {path}); printf {text} >>{path}'")
+def write(app, path, text, service="web"):
+    app.run(f"nomad exec {app.name} {service} sh -c 'mkdir -p $(dirname {path}); printf {text} >>{path}'")
 
 
 def change(app, old, new):
@@ -116,59 +118,149 @@ def both_sides_change_a_file(host):
 
 
 @STEPS.add
-def data_among_the_sources_is_taken_over(host):
-    service = f'  web: {{build: ., {IDLE}, volumes: [".:/app", /app/node_modules], environment: {{A: one}}}}'
-    files = {"Dockerfile": "FROM busybox:1\nCOPY . /app\nVOLUME /built\n", "code": "1", "node_modules/a": "1"}
-    app = Folder(host, "sources", service, files=files)
-    app.run("nomad deploy")
-    for path in ("/app/media/a", "/app/db.sqlite3", "/built/a", "/app/__pycache__/a", "/app/node_modules/a"):
+def data_among_the_sources_outlasts_every_command(host):
+    services = "".join(f'  {name}: {{{BUILT}, volumes: [".:/app"]}}\n' for name in ("web", "worker"))
+    app = Folder(host, "sources", services, files={
+        "Dockerfile": DOCKERFILE, "code": "sleep 999", "media/old": "1", "db.sqlite3": "seed-", "both": "1",
+        "dist/a": "1"})
+    places = ["/app/top", "/app/media/a", "/app/new/a", "/app/db.sqlite3"]
+    rounds = []
+
+    def check(command):
+        """No command may ask, and each service must see what the other has written."""
+        output = app.run(f"({command}) </dev/null")
+        written = "".join(rounds)
+        if rounds:
+            eventually(lambda: app.holds(f"cat {' '.join(places)}", f"{written * 3}seed-{written}"))
+        rounds.append(str(len(rounds)))
+        script = "; ".join(f"printf {rounds[-1]} >>{place}" for place in places)
+        eventually(lambda: app.run(f"nomad exec sources worker sh -ec 'mkdir -p /app/new; {script}'"))
+        return output
+
+    check("nomad deploy")
+    expect_in(check("nomad deploy"), "nothing has changed")
+    # Its only question is about the downtime.
+    expect(set(re.findall("Warning: Service [a-z]+ (.*?),", check("nomad restart -yes sources"))), {"has one instance"})
+    check("nomad stop sources && nomad job start sources")
+    for path in ("/app/both", "/app/dist/a", "/app/dist/b"):
         write(app, path, "x")
-    expect_in(app.run("nomad restart sources </dev/null", 1), "/app/media")
-    app.write({"code": "2", "node_modules/a": "2"})
-    app.run("nomad deploy")
-    app.run("nomad restart -yes sources")
-    app.holds("cat /app/code /app/node_modules/a /app/media/a /app/db.sqlite3 /built/a /app/__pycache__/a 2>&-",
-              "22xxx")
-    write(app, "/app/notes.json", "x")
-    change(app, "A: one", "A: two")
-    expect_in(app.run("nomad deploy </dev/null", 1), "-lose web:/app/notes.json")
-    change(app, "/app/node_modules]", "/app/node_modules, /app/notes.json]")
-    app.run("nomad deploy")
-    app.holds("cat /app/notes.json /app/media/a", "xx")
-    app.write({"Dockerfile": files["Dockerfile"] + "RUN sleep 10\n"})
-    app.run("""nomad deploy >../building & until grep -q Building ../building; do kill -0 $!; sleep 0.1; done
-        nomad exec sources web sh -c 'mkdir /app/late; printf x >/app/late/a'; wait $!""")
-    app.holds("cat /app/late/a", "x")
+    app.write({"code": "sleep 998", "media/added": "2", "db.sqlite3": "laptop", "both": "2"})
+    check("rm media/old; nomad deploy")
+    app.holds("(cat /app/code /app/both /app/dist/*; ls /app/media)", "sleep 99821a\nadded\n")
+    expect(host.run("cat /var/lib/nomadd/host_volumes/*/replaced-*/both"), "1x")
+    app.write({"code": "exit 1"})
+    expect_in(check("! nomad deploy"), "has failed")
+    app.holds("cat /app/code", "sleep 998")
+    check("nomad rollback sources 0")
+    app.holds("(cat /app/code; ls /app/media)", "sleep 999a\nold\n")
+    app.write({"code": "sleep 997"})
+    undo = re.search("For a week, '(.*)' brings", app.run("nomad remove -yes sources"))[1]
+    check(f"{undo} && nomad deploy")
+    app.holds("cat /app/code", "sleep 997")
+
+    change(app, '[".:/app"]', '[".:/app", /app/new]')
+    expect_in(app.run("nomad deploy </dev/null", 1), "-lose web:/app/new")
+    change(app, '[".:/app", /app/new]', '[".:/app:ro"]')
+    expect_in(app.run("nomad deploy </dev/null", 1), "-lose web:/app")
 
 
 @STEPS.add
-def what_was_taken_over_outlasts_a_revert_and_an_undone_removal(host):
-    service = '  web: {build: ., command: sh /app/code, stop_signal: SIGKILL, restart: always, volumes: [".:/app"]}'
-    app = Folder(host, "taken", service, files={"Dockerfile": "FROM busybox:1\nCOPY . /app\n", "code": "sleep 999"})
-    app.run("nomad deploy")
-    app.write({"code": "sleep 998"})
-    app.run("nomad deploy")
-    write(app, "/app/media/a", "a")
-    for command in ("rollback taken", "scale taken web 0"):
-        expect_in(app.run(f"nomad {command} </dev/null", 1), "loses /app/media")
-    app.write({"code": "exit 1"})
-    expect_in(app.run("nomad deploy || true"), "has failed")
-    write(app, "/app/media/b", "b")
-    app.run("nomad rollback -yes taken 0")
-    app.holds("cat /app/media/a /app/media/b", "ab")
-    app.write({"code": "sleep 997"})
-    undo = re.search("For a week, '(.*)' brings", app.run("nomad remove -yes taken"))[1]
-    app.run(f"{undo} && nomad deploy")
-    app.holds("cat /app/media/a /app/media/b", "ab")
+def sources_without_data_keep_their_canary(host):
+    def code(edition, before=""):
+        return {"code": f"{before}\nexec httpd -fp 80 -h /app", "page": f"{edition}\n", "node_modules/a": edition}
 
-    # A version without the mount of the sources writes to the same path.
-    change(app, 'volumes: [".:/app"]', "volumes: []")
-    app.run("nomad deploy -yes")
-    write(app, "/app/media/c", "c")
-    change(app, "volumes: []", 'volumes: [".:/app"]')
+    def containers():
+        running = [each for each in app.instances("web") if each["ClientStatus"] == "running"]
+        return [f"web-{each['ID']}" for each in sorted(running, key=lambda each: each["CreateIndex"])]
+
+    def visits():
+        return app.run("nomad exec canary front uniq /visits").split()
+
+    visit = "httpd -p 80; while sleep 0.1; do wget -qO- http://web/page || echo dropped; done >>/visits"
+    app = Folder(host, "canary", f"""  web: {{{BUILT}, expose: [80], volumes: [".:/app", /app/node_modules],
+    healthcheck: {{test: 'wget -qO- 127.0.0.1/page', interval: 1s, retries: 100}}}}
+  front: {{image: "busybox:1", command: [sh, -c, '{visit}'], stop_signal: SIGKILL, restart: always,
+    ports: ["8099:80"], depends_on: {{web: {{condition: service_healthy}}}}}}""",
+                 files={"Dockerfile": DOCKERFILE, **code("one")})
     app.run("nomad deploy")
-    app.holds("cat /app/media/c", "c")
-    expect(host.run("cat /var/lib/nomadd/host_volumes/*/replaced-*-app-media-*/[ab]"), "ab")
+    for path in ("/app/__pycache__/a", "/app/node_modules/a", "/app/debug.log"):
+        write(app, path, "x")
+    app.write(code("broken", "exit 1"))
+    expect_in(app.run("! nomad deploy"), "has failed")
+    app.holds("cat /app/page /app/node_modules/a", "one\nonex")
+
+    app.write(code("two", "until [ -e /tmp/go ]; do sleep 0.1; done"))
+    app.run("nomad deploy -detach")
+    old, new = eventually(lambda: (expect(len(containers()), 2), containers())[1], 120)
+    host.run(f"docker exec {old} sh -c 'mkdir /app/uploads; printf late >/app/uploads/a'")
+    host.run(f"docker exec {new} touch /tmp/go")
+    eventually(lambda: expect(containers(), [new]), 120)
+    eventually(lambda: app.holds("cat /app/page /app/node_modules/a /app/uploads/a", "two\ntwolate"))
+    seen = visits()
+    expect((seen[0], set(seen)), ("one", {"one", "two"}))
+    volume = [each["ID"] for each in host.api("/v1/volumes?type=host") if "canary" in each["Name"]][0]
+    files = f"cd /var/lib/nomadd/host_volumes/{volume}*; find . -name page -o -name a | cut -d/ -f4- | sort"
+    eventually(lambda: expect(host.run(files).split(), ["page", "uploads/a"]))
+
+    def canary():
+        return [each["Update"]["Canary"] for each in host.api("/v1/job/canary")["TaskGroups"] if each["Name"] == "web"]
+
+    expect_in(app.run("nomad deploy"), "nothing has changed")
+    expect(canary(), [1])
+    app.write(code("three"))
+    expect_in(app.run("nomad deploy"), "each release stops it first")
+    expect(canary(), [0])
+    expect_in(app.run("nomad deploy"), "nothing has changed")
+
+    # A canary that the file demands has to share the tree with the data, and gives it back when it fails.
+    change(app, "expose: [80],", "expose: [80], deploy: {update_config: {order: start-first}},")
+    app.write(code("broken", "exit 1"))
+    expect_in(app.run("! nomad deploy"), "has failed")
+    eventually(lambda: app.holds("cat /app/page /app/node_modules/a /app/uploads/a", "three\nthreelate"))
+
+
+@STEPS.add
+def different_images_share_their_sources(host):
+    app = Folder(host, "mixed", f"""  web: {{image: "busybox:1", {IDLE}, volumes: [".:/site:ro"]}}
+  one: {{{BUILT}, volumes: [".:/app"]}}
+  two: {{build: {{dockerfile: Other}}, {IDLE}, volumes: [".:/app"]}}""", files={
+        "Dockerfile": DOCKERFILE, "Other": DOCKERFILE + "RUN printf built >/app/extra\n", "code": "sleep 999",
+        "gone": "1"})
+    app.run("nomad deploy")
+    write(app, "/app/uploads/a", "a", "one")
+    write(app, "/app/uploads/a", "b", "two")
+    app.write({"code": "sleep 998"})
+    app.run("rm gone; nomad deploy")
+    app.holds("cat /site/code /site/extra /site/uploads/a /site/gone 2>&-", "sleep 998builtab")
+    app.run("nomad exec mixed web touch /site/new", 1)
+
+
+@STEPS.add
+def a_step_and_its_service_share_a_database(host):
+    step = """build: ., command: sh -ec 'cat /app/change >>/app/db.sqlite3; sh /app/check', volumes: [".:/app"]"""
+    app = Folder(host, "steps", f"""  migrate: {{{step}}}
+  web: {{{BUILT}, volumes: [".:/app"], depends_on: {{migrate: {{condition: service_completed_successfully}}}}}}""",
+                 files={"Dockerfile": DOCKERFILE, "code": "sleep 999", "change": "1", "check": "true"})
+    app.run("nomad deploy")
+    app.write({"change": "2"})
+    app.run("nomad deploy")
+    app.holds("cat /app/db.sqlite3", "12")
+    app.write({"change": "3", "check": "false"})
+    app.run("! nomad deploy")
+    eventually(lambda: app.holds("(cat /app/check; head -c 3 /app/db.sqlite3)", "true123"))
+
+
+@STEPS.add
+def a_new_mount_of_the_sources_takes_over_the_container(host):
+    app = Folder(host, "taken", f"  web: {{{BUILT}, volumes: []}}",
+                 files={"Dockerfile": DOCKERFILE + "VOLUME /built\n", "code": "sleep 999", "edited": "1", "gone": "1"})
+    app.run("nomad deploy")
+    for path in ("/app/media/a", "/app/edited", "/built/a"):
+        write(app, path, "x")
+    change(app, "volumes: []", 'volumes: [".:/app"]')
+    app.write({"code": "sleep 998"})
+    app.run("rm gone; nomad deploy </dev/null")
+    app.holds("cat /app/code /app/media/a /app/edited /built/a /app/gone 2>&-", "sleep 998x1xx")
 
 
 @STEPS.add
@@ -249,13 +341,32 @@ def test_what_an_old_version_has_written_is_taken_over(options):
     app = Folder(host, "shop", web(["/unnamed", "./notes.txt:/notes.txt", "./site:/site"], "environment: {A: one}",
                                    STORE[0]),
                  files={"notes.txt": "first-", "site/a.conf": "a"})
+    built = Folder(host, "built", f'  web: {{{BUILT}, volumes: [".:/app", /app/node_modules]}}',
+                   files={"Dockerfile": DOCKERFILE, "code": "sleep 999", "media/seed": "", "node_modules/a": "1"})
     app.run("nomad deploy")
+    built.run("nomad deploy")
     for place in places:
         write(app, place, "old")
+    # A version that takes over single paths gives this one a volume of its own.
+    write(built, "/app/early/a", "early")
+    if "keeps" in host.run("nomad node status -self -verbose"):
+        built.run("nomad deploy")
+    for place in ("/app/media/a", "/app/top"):
+        write(built, place, "old")
+    had_volumes = "shop" in host.run("nomad volume status -type host")
     host.run("apt install nomadd")
-    eventually(lambda: expect_in(host.attempt("nomad status")[1], "/declared are in no volume"))
+    if not had_volumes:
+        eventually(lambda: expect_in(host.attempt("nomad status")[1], "/declared are in no volume"))
+    eventually(lambda: built.holds("cat /app/top", "old"))
+    change(app, "A: one", "A: two")
     app.run("nomad deploy")
     app.holds(f"cat {' '.join(places)}", "oldoldfirst-oldold")
+    built.write({"code": "sleep 998", "node_modules/a": "2"})
+    built.run("nomad deploy </dev/null")
+    sources = "cat /app/code /app/node_modules/a /app/early/a /app/media/a /app/top"
+    built.holds(sources, "sleep 9982earlyoldold")
     # The old version knows nothing of the volumes, and must get them all the same.
     app.run("nomad rollback -yes shop 0")
     app.holds(f"cat {' '.join(places)}", "oldoldfirst-oldold")
+    built.run("nomad rollback -yes built 0")
+    built.holds(sources, "sleep 9991earlyoldold")

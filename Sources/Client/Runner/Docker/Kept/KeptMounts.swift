@@ -6,8 +6,8 @@ import Reactor
 import Wire
 import Workload
 
-/// Provides the `KeptPath`s of a task before its container is made. A path that is new to its volume gets what the
-/// instance's former container had there, or else the image's files.
+/// Provides the plain `KeptPath`s of a task before its container is made. A path that is new to its volume gets what
+/// the instance's former container had there, or else the image's files.
 struct KeptMounts {
   /// The last container that this instance had on this node, which may be that of the task's last run.
   struct FormerContainer {
@@ -51,8 +51,8 @@ struct KeptMounts {
 
   func provide(from image: ImageStore.LocalImage, after former: FormerContainer?) async throws -> Outcome {
     var outcome: Outcome = Outcome()
-    for kept in task.keptPaths {
-      let volume: KeptVolume = KeptVolume(directory: kept.source)
+    for kept in task.keptPaths where kept.kept.kind == .plain {
+      let volume: KeptVolume = KeptVolume(directory: kept.directory)
       let bind: [String]? = Self.bind(at: kept.destination, in: config)
       let own: String = KeptVolume.entry(for: kept.destination, ofReplica: task.service?.index ?? 0)
       let entry: String = bind == nil ? own : KeptVolume.sentEntry
@@ -87,7 +87,7 @@ struct KeptMounts {
     config.volumes.map { $0.fields(separatedBy: ":") }.first { $0.count > 1 && $0[1] == path }
   }
 
-  private static func failure(_ text: String) -> TaskFailure {
+  static func failure(_ text: String) -> TaskFailure {
     TaskFailure(.driver, "cannot keep the service's files: \(text)", isFinal: false)
   }
 
@@ -148,64 +148,25 @@ struct KeptMounts {
     if let former, try await !Self.changes(of: former.id, at: path, engine).isEmpty {
       return try await copy(path, of: former.id, to: entry, of: volume)
     }
-    let name: String = ContainerRequest.name(
-      TaskID(allocation: task.id.allocation, task: task.id.task + Self.sourceSuffix)
-    )
-    .percentEncoded()
-    // It never starts. The label and the mount let `DockerGarbageCollector` find it if the agent dies meanwhile.
-    let body: JSONValue = [
-      "Image": .string(image.id), "Entrypoint": ["none"],
-      "Labels": .object([ContainerRequest.label: .string("\(task.id.allocation)")]),
-      "HostConfig": [
-        "NetworkMode": "none", "Binds": [.string("\(allocations)/\(task.id.allocation)/alloc:/alloc:ro")],
-      ],
-    ]
-    _ = try await callback { engine.remove(container: name, completion: $0).cancel }
-    defer { engine.remove(container: name) { _ in } }
-    let made = try await callback {
-      engine.sendRequest("POST", "/containers/create?name=\(name)", body, completion: $0).cancel
+    let reader: TaskID = TaskID(allocation: task.id.allocation, task: task.id.task + Self.sourceSuffix)
+    try await ImageReader(id: reader, allocations: allocations, engine: engine).open(image.id) { container in
+      try await copy(path, of: container, to: entry, of: volume)
     }
-    if let failure = made.failure { throw Self.failure("the image cannot be read: \(failure.text)") }
-    try await copy(path, of: name, to: entry, of: volume)
   }
 
-  /// A path that the container lacks becomes an empty folder.
   private func copy(_ path: String, of container: String, to entry: String, of volume: KeptVolume) async throws {
-    let address = { (path: String) in "/containers/\(container)/archive?path=\(path.percentEncoded())" }
-    let found = try await engine.response("HEAD", address(path))
-    guard found.isSuccessOrNotFound else { throw Self.failure("\(path) cannot be read") }
-    let isMissing: Bool = found.failure != nil
-    // With the dot, the engine follows a link to a folder, and refuses a file.
-    let isFolder: Bool = try await engine.response("HEAD", address(path + "/.")).failure == nil
-    let url: String = "http://engine" + address(isFolder ? path + "/." : path)
-    let socket: String = engine.socket
-    try await engine.loop.work(in: .bulk) {
-      try volume.fill(entry) { place in
-        let folder: String = isFolder || isMissing ? place : place + ".unpacked"
-        guard unsafe mkdir(folder, 0o700) == 0, unsafe chmod(folder, 0o777) == 0 else {
-          throw VolumeFailure(cannot: "create \(folder)")
-        }
-        if isMissing { return }
-        try ProgramCall.require("curl")
-        try KeptVolume.run(["curl", "-q", "-sSf", "--noproxy", "*", "--unix-socket", socket, "-o", place + ".tar", url])
-        try KeptVolume.run(["tar", "--numeric-owner", "-xpf", place + ".tar", "-C", folder])
-        guard !isFolder, unsafe rename("\(folder)/\(path.pathParts.last ?? "")", place) != 0 else { return }
-        throw VolumeFailure(cannot: "unpack it")
-      }
-    }
+    let archive: ContainerArchive = try await ContainerArchive(of: path, in: container, engine)
+    try await engine.loop.work(in: .bulk) { try volume.fill(entry) { try archive.unpack(at: $0) } }
   }
 
   /// What a container has added or changed in its own file system at or below a path, in the order of the paths.
-  static func changes(of container: String, at path: String, _ engine: DockerEngine) async throws
-    -> [(path: String, isNew: Bool)]
-  {
+  static func changes(of container: String, at path: String, _ engine: DockerEngine) async throws -> [String] {
     let answer = try await engine.response("GET", "/containers/\(container)/changes")
     if let failure = answer.failure { throw Self.failure("its changes cannot be read: \(failure.text)") }
     // The engine numbers the kinds: changed, added and deleted.
     let all: [(path: String, kind: Int64)] = (answer.json?.array ?? []).map {
       ($0["Path"]?.string ?? "", $0["Kind"]?.integer ?? 0)
     }
-    return all.filter { $0.kind < 2 && ($0.path + "/").hasPrefix(path + "/") }.map { ($0.path, $0.kind == 1) }
-      .sorted { $0.0 < $1.0 }
+    return all.filter { $0.kind < 2 && ($0.path + "/").hasPrefix(path + "/") }.map(\.path).sorted()
   }
 }

@@ -38,20 +38,30 @@ struct KeptVolume: Sendable {
   /// Makes an entry of what `make` creates at its argument, which is a place that no task can reach. So an entry that
   /// exists is complete.
   func fill(_ entry: String, with make: (String) throws -> Void) throws {
-    try locked {
+    try staged { staging in
       guard !has(entry) else { return }
-      let staging: String = directory + ".filling"
-      HostSystem.removeTree(staging)
-      defer { HostSystem.removeTree(staging) }
-      guard unsafe mkdir(staging, 0o700) == 0 else { throw VolumeFailure(cannot: "create \(staging)") }
       let made: String = staging + "/entry"
       try make(made)
       guard let kind: mode_t = FileTree.status(made).map({ $0.st_mode & S_IFMT }), [S_IFDIR, S_IFREG].contains(kind)
       else { return }
-      try Self.run(["sync", "--file-system", staging])
+      try synchronize()
       guard unsafe rename(made, path(of: entry)) == 0 else { throw VolumeFailure(cannot: "create \(path(of: entry))") }
     }
   }
+
+  /// Calls `body` with an empty folder on the volume's file system that no task can reach, and removes that afterwards.
+  func staged<Value>(_ body: (String) throws -> Value) throws -> Value {
+    try locked {
+      let staging: String = directory + ".filling"
+      HostSystem.removeTree(staging)
+      defer { HostSystem.removeTree(staging) }
+      guard unsafe mkdir(staging, 0o700) == 0 else { throw VolumeFailure(cannot: "create \(staging)") }
+      return try body(staging)
+    }
+  }
+
+  /// One call for the whole file system is much quicker than one for each of many files.
+  func synchronize() throws { try Self.run(["sync", "--file-system", directory]) }
 
   static func run(_ command: [String]) throws {
     let call: ProgramCall = try ProgramCall(tool: command) {}

@@ -1,0 +1,85 @@
+import Base
+import Workload
+
+/// A mount of a build's sources, such as `.:/app`, to which some service may write. With Compose, that is one folder of
+/// the checkout. Here it is one volume, which the clients fill from the images.
+extension ComposeConverter {
+  /// A service's mount of a source.
+  private struct SourceUser {
+    let service: ComposeService
+    let target: String
+    let isReadOnly: Bool
+    let isInImage: Bool
+
+    var scratchFolders: [String] { service.scratchFolders.filter { $0.hasPrefix(target + "/") }.sorted() }
+    /// Mounts that are equal in this get the same files from their images.
+    var content: [String] { [service.image, target] + scratchFolders }
+  }
+
+  /// Call it once the builds are chosen, because services that are built alike share an image.
+  func keepSources() {
+    for source in writtenSources.sorted() {
+      let users: [SourceUser] = services.flatMap { service in
+        service.sourceMounts.filter { $0.source == source }.map {
+          SourceUser(service: service, target: $0.target, isReadOnly: $0.isReadOnly, isInImage: $0.isInImage)
+        }
+      }
+      let builders: [SourceUser] = users.filter(\.isInImage)
+      let isUniform: Bool = !builders.isEmpty && Set(users.map(\.content)).count == 1
+      for user in users {
+        let fills: Bool = builders.contains { $0.service.image == user.service.image && $0.target == user.target }
+        keep(source, for: user, as: isUniform ? .sources : fills ? .mixed : .guest)
+        if !fills { startAfterOne(of: builders.map(\.service), user.service) }
+      }
+    }
+  }
+
+  private func keep(_ source: String, for user: SourceUser, as kind: KeptPath.Kind) {
+    let service: ComposeService = user.service
+    let label: String = (source.lastComponent + "-sources").slug
+    let volume: ComposeVolume = keptVolume("sources:" + source, label: label, for: service)
+    // Whether a release has a canary depends on the data, and another mode of access would replace the instances.
+    volume.writers = 2
+    let others: [String] = service.targets + service.kept.map(\.entry.path) + user.scratchFolders
+    // The engine has to make the points of the mounts inside.
+    let hasInnerMount: Bool = others.contains { $0.hasPrefix(user.target + "/") }
+    if user.isReadOnly, hasInnerMount {
+      note("\(user.target) is writable, because something else is mounted in it.", at: service.value)
+    }
+    let tree: KeptPath = KeptPath(
+      volume: volume.label, path: user.target, kind: kind, isReadOnly: user.isReadOnly && !hasInnerMount)
+    service.kept.append((volume, tree, isOwn: false))
+    for path in user.scratchFolders where !service.kept.contains(where: { $0.entry.path == path }) {
+      service.kept.append((volume, KeptPath(volume: volume.label, path: path, kind: .scratch), isOwn: false))
+    }
+    service.sourceState = host.sourceStates[service.name]
+  }
+
+  /// A tree is empty until a service whose image has the files has started.
+  private func startAfterOne(of builders: [ComposeService], _ guest: ComposeService) {
+    guard Set(builders.map(\.name)).isDisjoint(with: allAwaited(by: guest)) else { return }
+    let first: ComposeService? = builders.first {
+      $0 !== guest && $0.count > 0 && !allAwaited(by: $0).contains(guest.name)
+    }
+    if let first { guest.awaited[first.name] = first.isStep ? .completed : .started }
+  }
+
+  private func allAwaited(by service: ComposeService) -> Set<String> {
+    var found: Set<String> = []
+    var open: [String] = Array(service.awaited.keys)
+    while let name: String = open.popLast() {
+      if found.insert(name).inserted { open += self.service(name)?.awaited.map(\.key) ?? [] }
+    }
+    return found
+  }
+}
+
+extension ComposeService {
+  /// Whether a canary would change the files under the running instances, or share their data.
+  var sharesTreeWithCanary: Bool {
+    kept.map(\.entry).contains { tree in
+      let onlyLooks: Bool = tree.kind == .guest && tree.isReadOnly
+      return tree.kind == .mixed || (tree.isTree && !onlyLooks && sourceState != nil)
+    }
+  }
+}
