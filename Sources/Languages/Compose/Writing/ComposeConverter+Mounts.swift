@@ -152,29 +152,6 @@ extension ComposeConverter {
 
   func name(of volume: ComposeVolume) -> String { volumePrefix + volume.label }
 
-  func specification(of volume: ComposeVolume) -> JobText {
-    let users = volume.users.sorted { $0.position < $1.position }
-    var body = JobText()
-    body.comment("A directory on one host, for \(users.map(\.name).joined(separator: ", ")). It outlives the job.")
-    body.set("type", "host")
-    body.set("name", name(of: volume))
-    body.set("plugin_id", "mkdir")
-    body.comment("A container can write to it whichever user its image has.")
-    body.block("parameters") { parameters in
-      let owner = (users.first?.user ?? "").cut(at: ":")
-      parameters.set("mode", "0777")
-      parameters.set("uid", Int(owner.head))
-      parameters.set("gid", Int(owner.tail ?? ""))
-    }
-    for mode in ["single-node-single-writer", "single-node-multi-writer", "single-node-reader-only"] {
-      body.block("capability") {
-        $0.set("access_mode", mode)
-        $0.set("attachment_mode", "file-system")
-      }
-    }
-    return body
-  }
-
   // MARK: Paths of the host
 
   private func bind(_ path: String, _ entry: ComposeMountEntry) throws {
@@ -242,7 +219,7 @@ extension ComposeConverter {
     else { return false }
     let sharing = mountEntries.filter { $0.source.isWithin(entry.source) || entry.source.isWithin($0.source) }
     return !sharing.contains { other in
-      let isData = !other.isOwn || Self.seemsData(other.path ?? "", at: other.target)
+      let isData = !other.isOwn || HostPaths.seemsData(other.path ?? "", at: other.target)
       return !other.isReadOnly && isData && labels[other.source] != nil
     }
   }
@@ -275,7 +252,7 @@ extension ComposeConverter {
   /// The same, if no other service had the mount.
   private func ownFate(of path: String, _ entry: ComposeMountEntry, isNested: Bool) -> Fate {
     let (shown, target) = (host.relative(path), entry.target)
-    guard entry.isOwn || !Self.belongsToSystem(path) else {
+    guard entry.isOwn || !HostPaths.belongsToSystem(path) else {
       if ReleaseRules.zoneFiles.contains(path), path == target { return .zoneOfHost }
       return .refused(
         "\(path) belongs to the host. Remove the mount, or take over the job and set volumes { enabled = true } on the "
@@ -290,7 +267,7 @@ extension ComposeConverter {
     if case .file = found, !entry.isReadOnly, MountedFile.seemsDatabase(path) {
       return .files(firstContent(of: path, entry))
     }
-    let isData = Self.seemsData(path, at: target) && (!entry.isReadOnly || found == .missing || isNested)
+    let isData = HostPaths.seemsData(path, at: target) && (!entry.isReadOnly || found == .missing || isNested)
     let isFolder = if case .folder = found { true } else { false }
     if !isFolder || (entry.isOwn && !isData), let files = files(at: path), !files.isEmpty {
       return .files(addingForeignFiles(to: files, at: path, entry.source))
@@ -358,16 +335,4 @@ extension ComposeConverter {
 
   private func isMissing(_ path: String) -> Bool { host.entry(path) == .missing }
 
-  private static func belongsToSystem(_ path: String) -> Bool {
-    path.isOne(of: "/ /etc /etc/localtime /etc/timezone /etc/passwd /etc/group /etc/hosts /etc/machine-id /var/log")
-      || "/run /var/run /proc /sys /dev /lib /usr/bin /usr/src /var/lib/docker /etc/ssl/certs".fields(" ")
-        .contains(where: path.isWithin)
-  }
-
-  private static func seemsData(_ path: String, at target: String) -> Bool {
-    let names = "data pgdata storage uploads media files content log logs backup backups cache state letsencrypt"
-    guard !target.contains("initdb"), !target.hasSuffix("/dashboards") else { return false }
-    return ["/var/lib", "/data", "/config", "/bitnami"].contains(where: target.isWithin)
-      || (path.lastComponent.nameParts + target.lastComponent.nameParts).contains { $0.isOne(of: names) }
-  }
 }

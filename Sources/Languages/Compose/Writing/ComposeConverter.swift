@@ -95,7 +95,7 @@ final class ComposeConverter {
       service.ports = try publicPorts(of: service, usesIngress: usesIngress)
     }
     let builds = try images.choose()
-    keepSources()
+    ComposeSources(converter: self).keep()
     ComposeRelease.chooseCanaries(among: services)
     var groups = JobText()
     for service in services { try groups.block("group", service.name) { try writeGroup(service, to: &$0) } }
@@ -117,7 +117,7 @@ final class ComposeConverter {
         .init(name: $0.name, value: $0.value, isPassword: $0.isPassword, readers: $0.readers.sorted())
       },
       volumes: volumes.map {
-        .init(name: name(of: $0), specification: specification(of: $0).text)
+        .init(name: name(of: $0), specification: $0.specification(named: name(of: $0)).text)
       }, mounts: mounts, sources: Dictionary(uniqueKeysWithValues: volumes.map { ($0.label, $0.source) }),
       hosts: hosts, builds: builds, routes: routes.distinct, notes: notes.lines,
       files: project.files, outsideFiles: fence.outsideFiles.sorted(), secretFiles: secretFiles.sorted(),

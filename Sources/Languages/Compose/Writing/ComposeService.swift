@@ -198,26 +198,3 @@ final class ComposeService {
     return nil
   }
 }
-
-/// A named volume or a folder with data, as a dynamic host volume.
-final class ComposeVolume {
-  /// Its name or path in Compose.
-  let source: String
-  /// Its name inside the job.
-  let label: String
-  /// Among the volumes of the job.
-  let position: Int
-  /// The services that mount it.
-  var users: [(name: String, position: Int, user: String?)] = []
-  /// How many instances write to it.
-  var writers = 0
-  var isSeeded = false
-
-  init(source: String, label: String, position: Int) {
-    self.source = source
-    self.position = position
-    self.label = label
-  }
-
-  var accessMode: String { writers > 1 ? "single-node-multi-writer" : "single-node-single-writer" }
-}

@@ -60,6 +60,18 @@ struct KeptVolume: Sendable {
     }
   }
 
+  /// Takes the folder of `staged` out of the way. Deleting many files takes longer than unpacking them, and a service
+  /// may be waiting. If this fails, `staged` deletes them.
+  func discard(_ staging: String) {
+    unsafe mkdir(rubbish, 0o700)
+    unsafe rename(staging, "\(rubbish)/\(FileTree.status(staging)?.st_ino ?? 0)")
+  }
+
+  /// Deletes what `discard` has left.
+  func emptyRubbish() { HostSystem.removeTree(rubbish) }
+
+  private var rubbish: String { directory + ".rubbish" }
+
   /// One call for the whole file system is much quicker than one for each of many files.
   func synchronize() throws { try Self.run(["sync", "--file-system", directory]) }
 

@@ -71,6 +71,7 @@ struct SourceTree: Equatable, Sendable {
   /// See `TreeUpdate`.
   func update(for mount: TreeMount, image: Unpack, mountPoints: Set<String>, aside: SetAside) throws {
     try volume.staged { staging in
+      defer { volume.discard(staging) }
       let staged: TreeFolder = try TreeFolder(trusted: staging)
       try image("\(staging)/\(Self.rootName)")
       let top: TreeFolder = try open()
@@ -96,6 +97,7 @@ struct SourceTree: Equatable, Sendable {
       try TreeMerge.run(from: self, into: heir, mountPoints: mountPoints, aside: aside)
       // Half of a tree would look as if the service had deleted the rest.
       try TreeFolder(trusted: directory).move(name, to: TreeFolder(trusted: staging))
+      volume.discard(staging)
     }
   }
 }

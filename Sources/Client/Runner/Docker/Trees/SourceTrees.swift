@@ -83,7 +83,10 @@ final class SourceTrees {
 
   private func leave(_ directory: String) {
     turns[directory]?.count -= 1
-    if turns[directory]?.count == 0 { turns[directory] = nil }
+    guard turns[directory]?.count == 0 else { return }
+    turns[directory] = nil
+    tasks.start { [engine] in try await engine.loop.work(in: .bulk) { KeptVolume(directory: directory).emptyRubbish() }
+    }
   }
 
   private func provide(_ mount: TreeMount) async throws -> (SourceTree, [String]) {

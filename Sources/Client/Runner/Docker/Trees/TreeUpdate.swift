@@ -1,7 +1,7 @@
 import Glibc
 
-/// Brings a tree from its manifest to an image. What the release has changed arrives, what it has removed goes, and what
-/// the service has written stays. It can be repeated after an interruption, also with another image.
+/// Brings a tree from its manifest to an image. What the release has changed arrives, what it has removed goes, and
+/// what the service has written stays. It can be repeated after an interruption, also with another image.
 struct TreeUpdate {
   /// A folder of the tree, beside the image's.
   private struct Place {

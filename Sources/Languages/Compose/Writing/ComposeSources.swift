@@ -3,7 +3,7 @@ import Workload
 
 /// A mount of a build's sources, such as `.:/app`, to which some service may write. With Compose, that is one folder of
 /// the checkout. Here it is one volume, which the clients fill from the images.
-extension ComposeConverter {
+struct ComposeSources {
   /// A service's mount of a source.
   private struct SourceUser {
     let service: ComposeService
@@ -16,10 +16,12 @@ extension ComposeConverter {
     var content: [String] { [service.image, target] + scratchFolders }
   }
 
+  let converter: ComposeConverter
+
   /// Call it once the builds are chosen, because services that are built alike share an image.
-  func keepSources() {
-    for source in writtenSources.sorted() {
-      let users: [SourceUser] = services.flatMap { service in
+  func keep() {
+    for source in converter.writtenSources.sorted() {
+      let users: [SourceUser] = converter.services.flatMap { service in
         service.sourceMounts.filter { $0.source == source }.map {
           SourceUser(service: service, target: $0.target, isReadOnly: $0.isReadOnly, isInImage: $0.isInImage)
         }
@@ -37,14 +39,14 @@ extension ComposeConverter {
   private func keep(_ source: String, for user: SourceUser, as kind: KeptPath.Kind) {
     let service: ComposeService = user.service
     let label: String = (source.lastComponent + "-sources").slug
-    let volume: ComposeVolume = keptVolume("sources:" + source, label: label, for: service)
+    let volume: ComposeVolume = converter.keptVolume("sources:" + source, label: label, for: service)
     // Whether a release has a canary depends on the data, and another mode of access would replace the instances.
     volume.writers = 2
     let others: [String] = service.targets + service.kept.map(\.entry.path) + user.scratchFolders
     // The engine has to make the points of the mounts inside.
     let hasInnerMount: Bool = others.contains { $0.hasPrefix(user.target + "/") }
     if user.isReadOnly, hasInnerMount {
-      note("\(user.target) is writable, because something else is mounted in it.", at: service.value)
+      converter.note("\(user.target) is writable, because something else is mounted in it.", at: service.value)
     }
     let tree: KeptPath = KeptPath(
       volume: volume.label, path: user.target, kind: kind, isReadOnly: user.isReadOnly && !hasInnerMount)
@@ -52,7 +54,7 @@ extension ComposeConverter {
     for path in user.scratchFolders where !service.kept.contains(where: { $0.entry.path == path }) {
       service.kept.append((volume, KeptPath(volume: volume.label, path: path, kind: .scratch), isOwn: false))
     }
-    service.sourceState = host.sourceStates[service.name]
+    service.sourceState = converter.host.sourceStates[service.name]
   }
 
   /// A tree is empty until a service whose image has the files has started.
@@ -68,7 +70,7 @@ extension ComposeConverter {
     var found: Set<String> = []
     var open: [String] = Array(service.awaited.keys)
     while let name: String = open.popLast() {
-      if found.insert(name).inserted { open += self.service(name)?.awaited.map(\.key) ?? [] }
+      if found.insert(name).inserted { open += converter.service(name)?.awaited.map(\.key) ?? [] }
     }
     return found
   }
