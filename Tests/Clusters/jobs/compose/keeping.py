@@ -1,12 +1,13 @@
 """An application and its data last until it is removed, and a week longer. Containers are asked, not plans."""
 import json
 import re
+import time
 import uuid
 
 import pytest
 
 from harness import Steps, eventually, expect, expect_in, host as hosts, marks, side_by_side
-from harness.images import Image
+from harness.images import Image, start_docker
 
 from . import make_host
 from .faithful import IDLE, Folder
@@ -278,9 +279,31 @@ def pauses_are_no_releases(host):
 
 
 @marks.docker
-@marks.lasts(4)
+@marks.lasts(5)
 def test_keeping(package):
     side_by_side(STEPS, start(), at_once=3)
+
+
+@marks.docker
+@marks.lasts(2)
+def test_sources_are_taken_over_on_the_host_that_has_data(package):
+    first, second = both = [hosts.Host(name) for name in ("first", "second")]
+    for host in both:
+        (host.config / "cpu.hcl").write_text("client { cpu_total_compute = 4000 }\n")
+    start_docker(both, [Image("busybox:1")])
+    first.run("nomadd init --client")
+    second.join(first.token("client"))
+    first.await_cluster([first], both)
+    app = Folder(first, "apart", f"  web: {{{BUILT}, scale: 2, volumes: []}}",
+                 files={"Dockerfile": DOCKERFILE, "code": "sleep 999"})
+    app.run("nomad deploy")
+    for host in both:
+        host.run(f"docker exec $(docker ps -qf name=web-) sh -c 'printf {host.name} >/app/data'")
+    change(app, "volumes: []", 'volumes: [".:/app"]')
+    expect_in(app.run("nomad deploy </dev/null", 1), "-lose web:/app")
+    first.run("docker exec $(docker ps -qf name=web-) rm /app/data")
+    app.run("nomad deploy </dev/null")
+    expect(second.run("for each in $(docker ps -qf name=web-); do docker exec $each cat /app/data; done"), "second" * 2)
 
 
 @marks.docker
@@ -370,3 +393,24 @@ def test_what_an_old_version_has_written_is_taken_over(options):
     app.holds(f"cat {' '.join(places)}", "oldoldfirst-oldold")
     built.run("nomad rollback -yes built 0")
     built.holds(sources, "sleep 9991earlyoldold")
+
+
+@marks.docker
+@marks.manual
+def test_speed_of_many_sources(package):
+    """Prints how long releases take with 50,000 files in the mount. Run it with -s."""
+    host = start()
+    for number in range(50000):
+        file = host.root / f"big/app/{number // 100}/{number}.js"
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(f"{number}\n" * 200)
+    (host.root / "big/Dockerfile").write_text("FROM busybox:1\nCOPY app /app\n")
+    host.run("docker build -qt big:1 big")
+    service = f"""  web: {{{BUILT}, volumes: [".:/app"], healthcheck: {{test: 'true', interval: 1s}}}}"""
+    app = Folder(host, "many", service, files={"Dockerfile": "FROM big:1\nCOPY code /app/code\n"})
+    for number in range(3):
+        app.write({"code": f"sleep 99{number}"})
+        began = time.monotonic()
+        app.run("nomad deploy")
+        print(f"release {number} took {time.monotonic() - began:.1f} s")
+        app.holds("(cat /app/code; find /app -name *.js | wc -l)", f"sleep 99{number}50000\n")
