@@ -140,6 +140,7 @@ nav:
       - docs/internals/private-network.md
       - docs/internals/volume-data.md
       - docs/internals/mirrors.md
+      - docs/internals/source-trees.md
       - docs/internals/csi.md
       - docs/internals/images.md
       - docs/internals/page.md

@@ -15,7 +15,10 @@ extension ComposeConverter {
     case volume
     case files([MountedFile])
     case zoneOfHost
-    case leftOut(note: String)
+    /// The image has the files. The note is for a mount that is left out.
+    case inImage(note: String)
+    /// The image of another service has them.
+    case inOtherImage
     case refused(String)
   }
 
@@ -87,7 +90,7 @@ extension ComposeConverter {
       return service.tmpfs.append((target, try entry["tmpfs"]?["size"]?.byteCount()))
     }
     guard let parsed = mountEntry(entry, at: target, for: service) else {
-      return keepFolder(target, of: service)
+      return KeptPath.isThrowAway(target) ? service.scratchFolders.append(target) : keepFolder(target, of: service)
     }
     if let path = parsed.path { return try bind(path, parsed) }
     let (source, isReadOnly) = (parsed.source, parsed.isReadOnly)
@@ -149,29 +152,6 @@ extension ComposeConverter {
 
   func name(of volume: ComposeVolume) -> String { volumePrefix + volume.label }
 
-  func specification(of volume: ComposeVolume) -> JobText {
-    let users = volume.users.sorted { $0.position < $1.position }
-    var body = JobText()
-    body.comment("A directory on one host, for \(users.map(\.name).joined(separator: ", ")). It outlives the job.")
-    body.set("type", "host")
-    body.set("name", name(of: volume))
-    body.set("plugin_id", "mkdir")
-    body.comment("A container can write to it whichever user its image has.")
-    body.block("parameters") { parameters in
-      let owner = (users.first?.user ?? "").cut(at: ":")
-      parameters.set("mode", "0777")
-      parameters.set("uid", Int(owner.head))
-      parameters.set("gid", Int(owner.tail ?? ""))
-    }
-    for mode in ["single-node-single-writer", "single-node-multi-writer", "single-node-reader-only"] {
-      body.block("capability") {
-        $0.set("access_mode", mode)
-        $0.set("attachment_mode", "file-system")
-      }
-    }
-    return body
-  }
-
   // MARK: Paths of the host
 
   private func bind(_ path: String, _ entry: ComposeMountEntry) throws {
@@ -189,9 +169,16 @@ extension ComposeConverter {
       if wasVolume == true || (wasSent != true && !isSourceCode(path, of: service)) { fate = .volume }
     }
     switch fate {
-    case .leftOut(let text):
+    case .inImage(let text) where !writtenSources.contains(entry.source) || KeptPath.isThrowAway(entry.target):
       note(text, at: value)
-      if !entry.isReadOnly { sourceMounts[service.name, default: []].append(entry.target) }
+    case .inImage:
+      service.sourceMounts.append((entry.source, entry.target, entry.isReadOnly, isInImage: true))
+      note(
+        "The sources come from the build, so the image has to contain them. What is written there is kept in a volume, "
+          + "so the service stays on one host. To free it, remove the mount, or add :ro in every service.", at: value)
+    case .inOtherImage:
+      service.sourceMounts.append((entry.source, entry.target, entry.isReadOnly, isInImage: false))
+      note("\(service.name) shares these sources with the service that is built from them, on one host.", at: value)
     case .zoneOfHost:
       service.binds.append("\(path):\(path):ro")
       service.hasHostZone = true
@@ -232,7 +219,7 @@ extension ComposeConverter {
     else { return false }
     let sharing = mountEntries.filter { $0.source.isWithin(entry.source) || entry.source.isWithin($0.source) }
     return !sharing.contains { other in
-      let isData = !other.isOwn || Self.seemsData(other.path ?? "", at: other.target)
+      let isData = !other.isOwn || HostPaths.seemsData(other.path ?? "", at: other.target)
       return !other.isReadOnly && isData && labels[other.source] != nil
     }
   }
@@ -243,14 +230,29 @@ extension ComposeConverter {
     return if case .volume = fate(of: path, entry, isNested: isNested) { true } else { false }
   }
 
+  /// Whether the entry's service may write to a source that its image has.
+  func writesToSources(_ entry: ComposeMountEntry) -> Bool {
+    guard let path: String = entry.path, entry.service["build"] != nil, !entry.isReadOnly,
+      !KeptPath.isThrowAway(entry.target), labels[entry.source] == nil || isSourceCode(path, of: entry.service)
+    else { return false }
+    return if case .inImage = ownFate(of: path, entry, isNested: false) { true } else { false }
+  }
+
   private func isSourceCode(_ path: String, of service: ComposeService) -> Bool {
     images.context(of: service)?.isWithin(path) == true
   }
 
   /// The guess for a path that is no volume yet.
   private func fate(of path: String, _ entry: ComposeMountEntry, isNested: Bool) -> Fate {
+    let own: Fate = ownFate(of: path, entry, isNested: isNested)
+    if case .inImage = own { return own }
+    return writtenSources.contains(entry.source) ? .inOtherImage : own
+  }
+
+  /// The same, if no other service had the mount.
+  private func ownFate(of path: String, _ entry: ComposeMountEntry, isNested: Bool) -> Fate {
     let (shown, target) = (host.relative(path), entry.target)
-    guard entry.isOwn || !Self.belongsToSystem(path) else {
+    guard entry.isOwn || !HostPaths.belongsToSystem(path) else {
       if ReleaseRules.zoneFiles.contains(path), path == target { return .zoneOfHost }
       return .refused(
         "\(path) belongs to the host. Remove the mount, or take over the job and set volumes { enabled = true } on the "
@@ -265,7 +267,7 @@ extension ComposeConverter {
     if case .file = found, !entry.isReadOnly, MountedFile.seemsDatabase(path) {
       return .files(firstContent(of: path, entry))
     }
-    let isData = Self.seemsData(path, at: target) && (!entry.isReadOnly || found == .missing || isNested)
+    let isData = HostPaths.seemsData(path, at: target) && (!entry.isReadOnly || found == .missing || isNested)
     let isFolder = if case .folder = found { true } else { false }
     if !isFolder || (entry.isOwn && !isData), let files = files(at: path), !files.isEmpty {
       return .files(addingForeignFiles(to: files, at: path, entry.source))
@@ -295,7 +297,7 @@ extension ComposeConverter {
 
   /// Files for development mount the sources over their copy in the image, which some images therefore lack.
   private func fate(ofSource path: String, _ entry: ComposeMountEntry, note: String) -> Fate {
-    guard !images.mayCopy(path, for: entry.service) else { return .leftOut(note: note) }
+    guard !images.mayCopy(path, for: entry.service) else { return .inImage(note: note) }
     let otherStage: String = entry.service["build"]?["target"] == nil ? "" : ", or build a later stage than this target"
     return .refused(
       "The hosts do not have \(host.relative(path)). COPY it to \(entry.target) in the Dockerfile\(otherStage).")
@@ -333,16 +335,4 @@ extension ComposeConverter {
 
   private func isMissing(_ path: String) -> Bool { host.entry(path) == .missing }
 
-  private static func belongsToSystem(_ path: String) -> Bool {
-    path.isOne(of: "/ /etc /etc/localtime /etc/timezone /etc/passwd /etc/group /etc/hosts /etc/machine-id /var/log")
-      || "/run /var/run /proc /sys /dev /lib /usr/bin /usr/src /var/lib/docker /etc/ssl/certs".fields(" ")
-        .contains(where: path.isWithin)
-  }
-
-  private static func seemsData(_ path: String, at target: String) -> Bool {
-    let names = "data pgdata storage uploads media files content log logs backup backups cache state letsencrypt"
-    guard !target.contains("initdb"), !target.hasSuffix("/dashboards") else { return false }
-    return ["/var/lib", "/data", "/config", "/bitnami"].contains(where: target.isWithin)
-      || (path.lastComponent.nameParts + target.lastComponent.nameParts).contains { $0.isOne(of: names) }
-  }
 }

@@ -1,5 +1,6 @@
 import Base
 import IngressRecords
+import Workload
 
 /// A service of a Compose file, and what has been decided about it.
 final class ComposeService {
@@ -50,8 +51,14 @@ final class ComposeService {
   /// The image without its tag, and without the name of Docker's registry.
   let repository: String
   var mounts: [(volume: ComposeVolume, target: String, isReadOnly: Bool)] = []
-  /// Its `KeptPath`s. One that `isOwn` belongs to each replica, and the others hold sent files.
-  var kept: [(volume: ComposeVolume, path: String, isOwn: Bool)] = []
+  /// Its `KeptPath`s. One that `isOwn` belongs to each replica, and the other plain ones hold sent files.
+  var kept: [(volume: ComposeVolume, entry: KeptPath, isOwn: Bool)] = []
+  /// Its mounts of `ComposeConverter.writtenSources`, each with whether its build copies that source.
+  var sourceMounts: [(source: String, target: String, isReadOnly: Bool, isInImage: Bool)] = []
+  /// The targets of its volumes without a name that are throw-away folders.
+  var scratchFolders: [String] = []
+  /// See `ComposeHost.sourceStates`.
+  var sourceState: ComposeHost.SourceState?
   /// The entries of its `volumes` whose files travel with the job.
   var sentMounts: [(source: String, target: String, mayBeWritten: Bool)] = []
   /// The volumes that get their first content from its image.
@@ -122,6 +129,12 @@ final class ComposeService {
     return named.isEmpty ? ["default"] : Set(named)
   }
 
+  /// The paths at which the file mounts something, apart from volumes without a name.
+  var targets: [String] {
+    let bound: [String] = binds.flatMap { $0.fields(":").dropFirst().prefix(1) }
+    return (bound + mounts.map(\.target) + tmpfs.map(\.target) + sourceMounts.map(\.target)).map(\.normalizedPath)
+  }
+
   var isOnHost: Bool { value["network_mode"]?.text == "host" }
 
   /// A host name that every run of an instance has, as an expression; nil for a service that keeps no data.
@@ -184,27 +197,4 @@ final class ComposeService {
     }
     return nil
   }
-}
-
-/// A named volume or a folder with data, as a dynamic host volume.
-final class ComposeVolume {
-  /// Its name or path in Compose.
-  let source: String
-  /// Its name inside the job.
-  let label: String
-  /// Among the volumes of the job.
-  let position: Int
-  /// The services that mount it.
-  var users: [(name: String, position: Int, user: String?)] = []
-  /// How many instances write to it.
-  var writers = 0
-  var isSeeded = false
-
-  init(source: String, label: String, position: Int) {
-    self.source = source
-    self.position = position
-    self.label = label
-  }
-
-  var accessMode: String { writers > 1 ? "single-node-multi-writer" : "single-node-single-writer" }
 }
