@@ -13,6 +13,13 @@ public struct VolumeUpsert: Record, Sendable {
   /// The entry for a volume that its node has made.
   public init(_ volume: HostVolume) { self.volume = volume }
 
+  /// The records that the entry leaves; nil if one of them is refused, because they change together or not at all.
+  public func stored(over former: (ScopedName) -> HostVolume?) -> [HostVolume]? {
+    let posted: [HostVolume] = companions + [volume ?? HostVolume()]
+    let volumes: [HostVolume] = posted.compactMap { $0.stored(over: former($0.key), onlyMirror: changesOnlyMirror) }
+    return volumes.count == posted.count ? volumes : nil
+  }
+
   public mutating func declare(_ field: inout Fields) {
     field("ChangesOnlyMirror", &changesOnlyMirror, .omitEmpty)
     field("Companions", &companions, .omitEmpty)

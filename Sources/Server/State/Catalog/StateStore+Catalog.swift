@@ -46,14 +46,9 @@ extension StateStore {
       guard catalog.rootKeys.remove(try body.field(.keyID)) != nil else { return nil }
       rootKeysChanged(&change)
     case .hostVolumeUpsert:
-      let message = try VolumeUpsert(decoding: body)
-      let posted: [HostVolume] = message.companions + [message.volume ?? HostVolume()]
-      let volumes: [HostVolume] = posted.compactMap {
-        $0.stored(over: hostVolume($0.key), onlyMirror: message.changesOnlyMirror)
-      }
-      guard volumes.count == posted.count else { return .failed(.refused("its mirror has changed; try again")) }
+      let volumes: [HostVolume]? = try VolumeUpsert(decoding: body).stored(over: hostVolume)
       // They have one node and one namespace, so all have the same result.
-      return volumes.map { upsertVolume($0, &change) }.last
+      return volumes?.map { upsertVolume($0, &change) }.last ?? .failed(.refused("its mirror has changed; try again"))
     case .hostVolumeDelete:
       let message = try VolumeDeletion(decoding: body)
       removeVolume(ScopedName(message.volumeID, in: message.namespace), &change)

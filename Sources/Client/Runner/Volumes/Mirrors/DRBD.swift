@@ -45,7 +45,7 @@ public final class DRBD {
     try ProgramCall.require("mkfs.xfs", package: "xfsprogs")
     guard let version: String = FileBytes.read(module + "/version") else {
       throw VolumeFailure(
-        "the kernel has no DRBD, or has not loaded it; run 'modprobe drbd' there, and if that fails, use Debian's kernel"
+        "the kernel has no DRBD, or has not loaded it; run 'modprobe drbd' there; if that fails, use Debian's kernel"
       )
     }
     guard version.hasPrefix("8.4.") else {

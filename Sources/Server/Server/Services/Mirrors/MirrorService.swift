@@ -166,7 +166,7 @@ struct MirrorService: Service {
     core.proposeInternal(StateMessage.upsertNodeEvents([node: [event]], write: core.leaderWriteOptions), &effects)
   }
 
-  /// Has the application leave a node that takes no work: at once for a drain or a reboot, and else when it has stopped.
+  /// Has the application leave a node that takes no work: at once for a drain or a reboot, or else once it stops.
   private func evacuation(of set: MirrorSet, _ core: inout ServerCore, _ effects: inout Effects) -> [HostVolume]? {
     let state: StateStore = core.replica.state
     guard set.mirror.phase == .equal, let node: Node = set.primary.flatMap(state.node), node.status == Node.ready,

@@ -168,11 +168,9 @@ extension Node {
     }
     return IPAddress(address).flatMap { $0.isPrivate ? $0 : nil }
   }
-}
 
-extension StateStore {
   /// The volumes that are on the node, or could be at any time because it has their mirror. O(volumes)
-  func hostVolumes(kept node: NodeID) -> [HostVolume] {
-    hostVolumes(on: node) + hostVolumes.filter { $0.wantedMirror?.nodeID == "\(node)" }
+  static func volumes(keptOn node: NodeID, in state: StateStore) -> [HostVolume] {
+    state.hostVolumes(on: node) + state.hostVolumes.filter { $0.wantedMirror?.nodeID == "\(node)" }
   }
 }

@@ -344,7 +344,7 @@ struct VolumePlan {
 
   static func requireFreeName(for volume: HostVolume, on node: Node, _ state: StateStore) throws(RequestError) {
     let name = volume.config.name
-    let holders = state.hostVolumes(kept: node.id).filter { $0.config.name == name }.map(\.config.id)
+    let holders = MirrorSet.volumes(keptOn: node.id, in: state).filter { $0.config.name == name }.map(\.config.id)
     guard (holders + [node.offeredVolumes[name]?.id ?? volume.config.id]).allSatisfy({ $0 == volume.config.id }) else {
       let isOwn: Bool = state.hostVolumes(on: node.id).contains {
         $0.config.name == name && $0.config.namespace == volume.config.namespace

@@ -178,7 +178,8 @@ struct VolumeService: Service {
   /// new volume shadow a static one.
   private func nameConflict(to volume: HostVolume, on node: NodeID, _ state: StateStore) -> String? {
     let name = volume.config.name
-    let known = state.hostVolumes(kept: node) + operations.values.map(\.volume).filter { $0.node == node }
+    let known =
+      MirrorSet.volumes(keptOn: node, in: state) + operations.values.map(\.volume).filter { $0.node == node }
     if known.contains(where: { $0.config.name == name }) { return HostVolumeConfig.nameTaken }
     guard let profile = state.profile(of: node), profile.hostVolumes[name] != nil else { return nil }
     guard let id = profile.volumeIDs[name] else { return HostVolumeConfig.nameTaken }
