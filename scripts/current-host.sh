@@ -5,7 +5,7 @@ set -eu
 
 packages=systemd,dbus,procps,kmod,tzdata,openssl,ca-certificates,curl,git,python3,sudo,busybox-static,libarchive-tools
 packages=$packages,iproute2,iptables,nftables,wireguard-tools,wireguard-go,containernetworking-plugins,bind9-dnsutils
-packages=$packages,restic,rsync,docker.io,docker-cli
+packages=$packages,restic,rsync,xfsprogs,drbd-utils,docker.io,docker-cli
 draft=$1.draft
 rm -rf "$draft"
 mmdebstrap --quiet --variant=apt --include="$packages" --dpkgopt=force-unsafe-io \

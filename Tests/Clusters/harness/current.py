@@ -103,9 +103,9 @@ class CurrentHost(Host):
 
 
 class Guest(Host):
-    """An emulated machine with two processors. It needs the peer `qemu` too."""
+    """A virtual machine with two processors. It needs the peer `qemu` too, which takes the first of `accelerators`."""
 
-    def __init__(self, name, megabytes=2048):
+    def __init__(self, name, megabytes=2048, gigabytes=4, accelerators=("tcg",)):
         Host.count += 1
         self.name, self.address, self.label = name, f"10.0.0.{100 + Host.count}", f"{name[:10]}-{Host.count}"
         folder, lower = pathlib.Path(sandbox.HOME, self.label), pathlib.Path(peers.path("current_host"))
@@ -122,21 +122,33 @@ class Guest(Host):
               ip address add {self.address}/24 dev eth0; ip route add default via {sandbox.ADDRESS}'\n""")
         (system / "etc/nomadd.d/test.hcl").write_text(SETTINGS)
         sandbox.add_machine(f"beside-{Host.count}", f"10.0.0.{Host.count}")
-        sandbox.shell(f"""mkfs.ext4 -q -d {system} {folder}/disk 4G
+        sandbox.shell(f"""mkfs.ext4 -q -d {system} {folder}/disk {gigabytes}G
             ip tuntap add {self.label} mode tap && ip link set {self.label} up master switch""")
         # Debian's kernel for clouds needs no initial RAM disk for NVMe.
-        self.holder = subprocess.Popen([
-            "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Nehalem,+rdrand", "-smp", "2", "-m", str(megabytes),
+        self.words = [
+            "qemu-system-x86_64", *(word for each in accelerators for word in ("-accel", each)),
+            "-cpu", "Nehalem,+rdrand", "-smp", "2", "-m", str(megabytes),
             "-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio",
             "-kernel", next(lower.glob("boot/vmlinuz-*")), "-append",
             "root=/dev/nvme0n1 rw init=/lib/systemd/systemd systemd.unit=guest.service "
             "console=ttyS0 quiet mitigations=off no_timer_check",
             "-drive", f"file={folder}/disk,format=raw,if=none,id=disk,cache=unsafe",
             "-device", "nvme,drive=disk,serial=1",
-            "-nic", f"tap,ifname={self.label},script=no,downscript=no,model=virtio-net-pci",
-        ], stdin=subprocess.DEVNULL, **sandbox.log(self.label))
-        eventually(lambda: self.run("true"), 600, 1)
+            "-nic", f"tap,ifname={self.label},script=no,downscript=no,model=virtio-net-pci,"
+            f"mac=02:00:00:00:03:{Host.count:02x}",
+        ]
+        self.power_on()
         self.run("/usr/lib/nomadd/package-hook installed; systemctl start docker")
+
+    def power_on(self):
+        """Returns when the machine has booted. Neither Docker nor the agent starts by itself."""
+        self.holder = subprocess.Popen(self.words, stdin=subprocess.DEVNULL, **sandbox.log(self.label))
+        eventually(lambda: self.run("true"), 600, 1)
+
+    def power_off(self):
+        """The disk keeps only what the kernel had written."""
+        self.holder.kill()
+        self.holder.wait()
 
     def attempt(self, command, answer=""):
         end, start = uuid.uuid4().hex, time.monotonic()

@@ -21,7 +21,7 @@ PACKAGES = {
 PACKAGES |= {
     "docker-26": "docker.io trixie", "firewalld": "firewalld bookworm", "linux": "linux-image-cloud-amd64 bookworm",
     "qemu": "qemu-system-x86 bookworm", "resolved": "systemd-resolved bookworm",
-    "sshd": "openssh-server bookworm", "haproxy": "haproxy bookworm", "current_host": "current-host 1",
+    "sshd": "openssh-server bookworm", "haproxy": "haproxy bookworm", "current_host": "current-host 2",
 }
 # These are in scripts/packages.txt.
 INSTALLED = {"docker": "dockerd", "podman-4": "/usr/bin/podman"}

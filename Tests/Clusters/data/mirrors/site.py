@@ -55,6 +55,22 @@ def sql(host, statement, port=5432):
     return None if done.returncode else done.stdout
 
 
+def await_write(acknowledged):
+    """Waits for a write that begins after now. `acknowledged` has the start and the end of each."""
+    since = time.monotonic()
+    wait("a write", lambda: any(start > since for start, _ in list(acknowledged.values())), 300)
+
+
+def outage(acknowledged, accident):
+    """Returns the longest time without an acknowledged write, from before the accident until there is one."""
+    await_write(acknowledged)
+    start = max(end for _, end in list(acknowledged.values()))
+    accident()
+    await_write(acknowledged)
+    ends = sorted(end for _, end in list(acknowledged.values()) if end >= start)
+    return max(later - earlier for earlier, later in zip(ends, ends[1:]))
+
+
 class Site:
     def __init__(self):
         self.hosts = [Guest(f"host{number}") for number in (1, 2, 3)]
@@ -76,7 +92,7 @@ class Site:
         self.run_job(JOB)
         for host in self.hosts:
             threading.Thread(target=self.write, args=(host,), daemon=True).start()
-        self.await_write(time.monotonic())
+        await_write(self.acknowledged)
         return self
 
     def __exit__(self, *_):
@@ -98,17 +114,8 @@ class Site:
             if sql(host, f"insert into orders values ({number})") is not None:
                 self.acknowledged[number] = (start, time.monotonic())
 
-    def await_write(self, since):
-        wait("a write", lambda: any(start > since for start, _ in list(self.acknowledged.values())), 300)
-
     def outage(self, accident):
-        """Returns the longest time without an acknowledged write, from before the accident until there is one."""
-        self.await_write(time.monotonic())
-        start = max(end for _, end in list(self.acknowledged.values()))
-        accident()
-        self.await_write(time.monotonic())
-        ends = sorted(end for _, end in list(self.acknowledged.values()) if end >= start)
-        return max(later - earlier for earlier, later in zip(ends, ends[1:]))
+        return outage(self.acknowledged, accident)
 
     def running(self):
         return [host for host in self.hosts if host.kernel]
@@ -166,5 +173,5 @@ class Site:
             expect(len(answers), 1)
             return wanted - set(map(int, answers[0].split()))
 
-        self.await_write(time.monotonic())
+        await_write(self.acknowledged)
         expect(eventually(read, 400, 2), set())

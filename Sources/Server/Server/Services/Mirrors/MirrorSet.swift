@@ -158,6 +158,11 @@ struct MirrorSet {
     let namespace: String = job.namespace == "default" ? "" : "-namespace \(job.namespace) "
     return ["\(job.label): 'nomad volume mirror \(namespace)\(job.id)' lets a second host take over its volumes."]
   }
+
+  /// The volumes that are on the node, or could be at any time because it has their mirror. O(volumes)
+  static func volumes(keptOn node: NodeID, in state: StateStore) -> [HostVolume] {
+    state.hostVolumes(on: node) + state.hostVolumes.filter { $0.wantedMirror?.nodeID == "\(node)" }
+  }
 }
 
 extension Node {
@@ -167,10 +172,5 @@ extension Node {
       return network.subnet(attribute(PrivateNetwork.Attribute.subnet))?.node
     }
     return IPAddress(address).flatMap { $0.isPrivate ? $0 : nil }
-  }
-
-  /// The volumes that are on the node, or could be at any time because it has their mirror. O(volumes)
-  static func volumes(keptOn node: NodeID, in state: StateStore) -> [HostVolume] {
-    state.hostVolumes(on: node) + state.hostVolumes.filter { $0.wantedMirror?.nodeID == "\(node)" }
   }
 }
