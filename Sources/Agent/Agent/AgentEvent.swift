@@ -72,6 +72,10 @@ public indirect enum AgentEvent: Sendable {
 
   /// The result of an RPC started with `AgentMachine.call`.
   case answered(LocalCallID, Result<[UInt8], RPCErrorMessage>)
+  /// A chunk of a pushed image is for this agent's own client. Answer with `answerUpload`.
+  case uploaded(LocalCallID, ImageRequest)
+  /// One of several replies to such an RPC, which goes on.
+  case answeredInPart(LocalCallID, [UInt8])
 
   // MARK: Lifecycle
 

@@ -257,6 +257,7 @@ extension AgentMachine {
 
   /// Starts an RPC on the local server or, if there is none, forwards it through the client to a known server.
   mutating func start(_ method: RPCMethod, _ body: [UInt8], _ call: LocalCallID) {
+    guard let body: [UInt8] = divertingPush(method, body, call) else { return }
     if hasServer {
       server?.call(call, method.name, body, at: now, effects: &effects)
     } else if let id = client?.forward(

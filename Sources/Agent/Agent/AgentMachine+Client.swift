@@ -40,6 +40,8 @@ extension AgentMachine {
       case .reply(let bytes): finish(call, .success(bytes))
       case .error(let text): finish(call, .failure(RPCErrorMessage(text)))
       }
+    case .answeredInPart(let id, let bytes):
+      if let call = forwards[id], ownCalls.contains(call) { events.append(.answeredInPart(call, bytes)) }
     case .streamBytes(let id, let bytes): received(.client(id), bytes)
     case .streamEnded(let id, let text): ended(.client(id), text)
     case .monitorStarted(let handle, let level, let json, let plain):

@@ -45,7 +45,7 @@ struct ClientCore: Sendable {
   var sessions: [(id: SessionID, peer: SocketAddress)] = []
   /// Why the last round of heartbeats failed.
   var lastFailure = ""
-  private var calls: [CallID: (purpose: ClientCallPurpose, server: SocketAddress)] = [:]
+  private(set) var calls: [CallID: (purpose: ClientCallPurpose, server: SocketAddress)] = [:]
   private var forwardCount: UInt64 = 0
 
   static let logModule = "client"

@@ -32,6 +32,8 @@ public enum ClientEvent: Hashable, Sendable {
   case statisticsRequested(RequestID)
   /// The result of a `forward`.
   case answered(ForwardID, ForwardAnswer)
+  /// One of several replies to a `forward`, which goes on.
+  case answeredInPart(ForwardID, [UInt8])
   /// Bytes of an `openStream`.
   case streamBytes(ForwardID, [UInt8])
   /// The end of an `openStream`, with an error message if it could not be opened.

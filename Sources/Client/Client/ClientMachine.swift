@@ -546,6 +546,8 @@ public struct ClientMachine: Sendable {
   ) {
     switch event {
     case .response(let call, let outcome): finish(call, outcome, batch, &effects)
+    case .responsePart(let call, let body):
+      if case .forward(let id)? = core.calls[call]?.purpose { core.emit(.answeredInPart(id, batch.bytes(body).copy())) }
     case .request(let request, let session, .clientServersChanged, let body):
       heartbeats.handlePushedServers(request, session, batch.bytes(body), &core, &effects)
     case .request(let request, let session, .clientCheckCertificate, _):

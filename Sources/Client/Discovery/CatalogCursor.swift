@@ -31,6 +31,7 @@ public struct CatalogCursor: Sendable {
   public var nextCall: CatalogCall {
     var query = CatalogChangesQuery()
     query.position = checksums.reduce(0, &+)
+    query.subscribes = mayBlock
     if !isFollowing { query.checksums = checksums }
     var call = CatalogCall(method: .serviceRegistrationList, namespace: "default", fields: EncodedFields(of: query))
     call.index = mayBlock ? index : 0
@@ -38,13 +39,13 @@ public struct CatalogCursor: Sendable {
     return call
   }
 
-  /// How long to wait after a reply. Changes in that time come together, so however fast the catalog changes, the
-  /// servers of a region send at most 5,000 replies a second. Decoding blocks the client's loop, hence 32 ms for a MiB.
+  /// How long to wait after a call's last reply. Decoding blocks the client's loop, hence 32 ms for a MiB.
   public static func pause(hostCount: Int, replyBytes: Int) -> Interval {
-    .milliseconds(Int64(min(max(hostCount / 5, replyBytes >> 15, 20), 10_000)))
+    max(CatalogChanges.spacing(hosts: hostCount), .milliseconds(Int64(replyBytes >> 15)))
   }
 
-  /// Takes the reply to `nextCall`, and returns the changes to apply; nil if `nextCall` must be sent at once instead.
+  /// Takes the reply to `nextCall`, or a part of it, and returns the changes to apply; nil if `nextCall` must be sent
+  /// at once instead.
   public mutating func advance(by reply: [UInt8]) throws(WireError) -> CatalogChanges? {
     let changes = try CatalogChanges(decoding: reply.bytes)
     let newIndex = max(1, try QueryMeta(decoding: reply.bytes).index)

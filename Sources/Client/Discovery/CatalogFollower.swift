@@ -29,14 +29,14 @@ public struct CatalogCall: Hashable, Sendable {
   }
 }
 
-/// Keeps the replica current with a blocking query, for as long as somebody reads it. There is one call at a time.
+/// Keeps the replica current with a subscription, for as long as somebody reads it. There is one call at a time.
 struct CatalogFollower: Sendable {
   private enum State {
     /// Nobody reads the replica. Next: `pausing`.
     case idle
     /// Next: `calling` or `idle`.
     case pausing(until: Instant)
-    /// Next: `pausing`.
+    /// Each part of the reply postpones the timeout. Next: `pausing`.
     case calling(timeout: Instant)
   }
 
@@ -131,13 +131,14 @@ struct CatalogFollower: Sendable {
   }
 
   mutating func handleReply(
-    _ reply: [UInt8], _ replica: inout CatalogReplica, at now: Instant, _ effects: inout Effects
+    _ reply: [UInt8], isPart: Bool, _ replica: inout CatalogReplica, at now: Instant, _ effects: inout Effects
   ) {
     guard case .calling = state else { return }
     state = .pausing(until: now)
     do throws(WireError) {
       if scan == nil {
         try handleChanges(reply, &replica, at: now, &effects)
+        if isPart, isCurrent { state = .calling(timeout: now + Self.callTimeout + CatalogCall.wait) }
       } else {
         try scan?.handleReply(reply)
         finishScan(&replica, at: now)

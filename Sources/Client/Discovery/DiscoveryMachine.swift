@@ -145,9 +145,9 @@ public struct DiscoveryMachine {
     names.handleForwarded(id, response, from: server, view, at: now, &effects)
   }
 
-  /// A server has replied to the last `.call` directive.
-  public mutating func handleReply(_ reply: [UInt8], at now: Instant, effects: inout Effects) {
-    follower.handleReply(reply, &view.replica, at: now, &effects)
+  /// A server has replied to the last `.call` directive. After a part, the call goes on.
+  public mutating func handleReply(_ reply: [UInt8], isPart: Bool = false, at now: Instant, effects: inout Effects) {
+    follower.handleReply(reply, isPart: isPart, &view.replica, at: now, &effects)
     wakeCallers(at: now, &effects)
   }
 

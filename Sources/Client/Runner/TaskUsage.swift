@@ -1,15 +1,8 @@
 import Base
 import Client
 import Glibc
+import Synchronization
 import Wire
-
-/// How to find the processes of a task.
-enum TaskProcesses: Sendable {
-  /// This process, its session and its descendants.
-  case below(Int32)
-  /// The processes whose cgroup path contains this name. A rootless container may have no cgroup, only a first process.
-  case inGroup(String, first: Int32?)
-}
 
 /// The cumulative and current resource usage of one task's processes.
 struct TaskUsage: Sendable {
@@ -50,21 +43,36 @@ struct TaskUsage: Sendable {
 
   /// Scans all processes on the host once.
   static func measure(_ tasks: [(name: String, where: TaskProcesses?)]) -> [TaskUsage] {
-    var all: [Process] = []
-    for name in FileTree.names(in: "/proc") {
-      if let id = Int32(name), let process = Process(id) { all.append(process) }
+    var table: ProcessTable = ProcessTable()
+    return tasks.map { TaskUsage(of: $0, processes: table.select($0.where)) }
+  }
+
+  /// The same for a caller who asks about each of the host's allocations in turn. One scan tells for a second which
+  /// processes a task has, and only those are read again.
+  static func measureOneOfMany(_ tasks: [(name: String, where: TaskProcesses?)]) -> [TaskUsage] {
+    recentTable.withLock { recent in
+      let earlier: ProcessTable? = recent.take().flatMap { ProcessTable.now - $0.time < 100 ? $0 : nil }
+      var table: ProcessTable = earlier ?? ProcessTable()
+      defer { recent = table }
+      return tasks.map { task in
+        var found: [Process] = table.select(task.where).compactMap { Process($0.id) }
+        // The task may be younger than the table.
+        if found.isEmpty, task.where != nil, earlier != nil {
+          table = ProcessTable()
+          found = table.select(task.where)
+        }
+        return TaskUsage(of: task, processes: found)
+      }
     }
-    var clock = timespec()
-    unsafe clock_gettime(CLOCK_BOOTTIME, &clock)
-    let time = UInt64(max(0, clock.tv_sec)) &* 100 &+ UInt64(max(0, clock.tv_nsec)) / 10_000_000
-    var groups: [Int32: String] = [:]
-    return tasks.map { task in
-      var usage = TaskUsage(task: task.name, processes: select(task.where, from: all, groups: &groups), time: time)
-      guard case .inGroup(let name, _)? = task.where else { return usage }
-      let figures = CgroupUsage.counters(of: usage.processes, mark: name)
-      if !figures.isEmpty { usage.containerCounters = figures }
-      return usage
-    }
+  }
+
+  private static let recentTable: Mutex<ProcessTable?> = Mutex(nil)
+
+  private init(of task: (name: String, where: TaskProcesses?), processes: [Process]) {
+    self.init(task: task.name, processes: processes, time: ProcessTable.now)
+    guard case .inGroup(let name, _)? = task.where else { return }
+    let figures = CgroupUsage.counters(of: processes, mark: name)
+    if !figures.isEmpty { containerCounters = figures }
   }
 
   /// Kills a process and its descendants. With `group`, kills only those in the cgroup of that name. Blocks.
@@ -82,25 +90,6 @@ struct TaskUsage: Sendable {
     }
     // Children mostly have higher IDs. They go first, because the kernel continues a stopped group that is orphaned.
     for id in stopped.sorted(by: >) { Glibc.kill(id, SIGKILL) }
-  }
-
-  private static func select(_ place: TaskProcesses?, from all: [Process], groups: inout [Int32: String]) -> [Process] {
-    switch place {
-    case nil: return []
-    case .inGroup(let name, let first):
-      if groups.isEmpty { for process in all { groups[process.id] = FileBytes.read("/proc/\(process.id)/cgroup") } }
-      // Exclude Podman's monitor, whose cgroup path contains the same name.
-      let found = all.filter { groups[$0.id].map { $0.contains(name) && !$0.contains("conmon-") } ?? false }
-      return found.isEmpty ? select(first.map { .below($0) }, from: all, groups: &groups) : found
-    case .below(let first):
-      var ids: Set<Int32> = [first]
-      var count = 0
-      while count != ids.count {
-        count = ids.count
-        for process in all where ids.contains(process.parent) || process.session == first { ids.insert(process.id) }
-      }
-      return all.filter { ids.contains($0.id) }
-    }
   }
 
   /// Percent of one core, in user and in system mode, since the last measurement or the start of the task.
@@ -127,16 +116,6 @@ struct TaskUsage: Sendable {
       max(0, sum(now, \.user) - sum(before, \.user)) * 100 / elapsed,
       max(0, sum(now, \.system) - sum(before, \.system)) * 100 / elapsed
     )
-  }
-}
-
-extension TaskUsage.Process {
-  /// Nil if the process has exited.
-  init?(_ id: Int32) {
-    guard let status = ProcessStatus(of: id) else { return nil }
-    self.init(
-      id: id, parent: status.parent, session: status.session, user: status.user, system: status.system,
-      start: status.start, memory: status.residentPages &* UInt64(getpagesize()))
   }
 }
 

@@ -111,14 +111,12 @@ final class TaskProblem {
     return found
   }
 
-  private static let killDetail = Array("oom_killed".utf8)
-
   /// An OOM kill within `longestProbation`, even if the task has recovered, or has lost only one of its processes.
   static func recentMemoryKill(in allocation: Allocation, at now: ScanClock) -> TaskProblem? {
     guard now - allocation.modifyTime <= longestProbation else { return nil }
     let kills = allocation.taskStates().compactMap { name, state -> TaskProblem? in
       // Searching the bytes spares decoding the events of most tasks. A node can report any names.
-      guard state.events.bytes.firstRange(of: killDetail) != nil,
+      guard state.events.bytes.bytes.firstOffset(of: "oom_killed") != nil,
         allocation.group?.tasks.contains(where: { $0.name == name }) == true,
         let event = state.decodedEvents().last(where: { $0.details["oom_killed"] == "true" })
       else { return nil }

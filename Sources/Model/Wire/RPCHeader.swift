@@ -42,6 +42,8 @@ public struct RPCResponseHeader: Hashable, Sendable {
   public var error: Range<Int> = 0..<0
   /// Where the text of `ServiceMethod` is in the reader's bytes.
   public var method: Range<Int> = 0..<0
+  /// Further responses to the same request follow. nomadd only, and only for a caller that has asked for it.
+  public var isPart: Bool = false
 
   /// Reads one map and skips unknown keys. Throws if it is malformed or incomplete.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
@@ -49,6 +51,7 @@ public struct RPCResponseHeader: Hashable, Sendable {
       let key = try reader.readRaw()
       switch key {
       case "Seq": sequence = try reader.readUInt64()
+      case "Part": isPart = try reader.readBool()
       case "Error":
         let text = try reader.readRaw()
         error = (reader.offset - text.byteCount)..<reader.offset
@@ -70,6 +73,13 @@ public struct RPCResponseHeader: Hashable, Sendable {
   public static func encode(method: [UInt8], sequence: UInt64, error: String = "", into bytes: inout [UInt8]) {
     encodeUpToMethod(error, sequence: sequence, into: &bytes)
     bytes.pack(raw: method)
+  }
+
+  /// Appends the header of a part. It names no request, so that one message serves any number of callers.
+  public static func encodePart(into bytes: inout [UInt8]) {
+    bytes.packMapHeader(1)
+    bytes.pack("Part" as StaticString)
+    bytes.pack(true)
   }
 
   private static func encodeUpToMethod(_ error: String, sequence: UInt64, into bytes: inout [UInt8]) {

@@ -344,6 +344,10 @@ final class AgentShell: LoopDelegate {
       finishDiscoveryCall(call, result)
       networkLink?.finish(call, result)
       imageLink.finish(call, result)
+    case .uploaded(let call, let request):
+      runner?.blobs.upload(request) { [unowned self] in agent.answerUpload(call, $0, at: loop.moment) }
+    case .answeredInPart(let call, let reply):
+      if call == discoveryProgress.call { discovery?.replied(reply, isPart: true) }
     case .reload(let call):
       reloadCallers.append(call)
       reloadDue = max(loop.now, earliestReload)

@@ -33,6 +33,8 @@ public enum RPCEvent: Hashable, Sendable {
   case requestAbandoned(RequestID)
   /// The result of a call.
   case response(CallID, RPCOutcome)
+  /// One encoded value that the peer has sent with `sendPart`. The call goes on.
+  case responsePart(CallID, Range<Int>)
   /// A session was established, by the peer (`isDialer` is false) or by us.
   case sessionStarted(SessionID, peer: SocketAddress, isDialer: Bool)
   case sessionEnded(SessionID)

@@ -167,8 +167,11 @@ extension RPCMachine {
       let start = reader.offset
       try reader.skip()
       let call = Int(streams[stream].call)
-      streams[stream].call = -1
-      if header.error.isEmpty {
+      if !header.isPart { streams[stream].call = -1 }
+      if header.isPart {
+        let body: Range<Int> = pending.append(bytes.extracting(start..<reader.offset))
+        pending.events.append(.responsePart(CallID(slot: calls.name(call)), body))
+      } else if header.error.isEmpty {
         finishCall(call, .reply(pending.append(bytes.extracting(start..<reader.offset))))
       } else {
         // Go peers may end the stream after an error, so it is not reused.

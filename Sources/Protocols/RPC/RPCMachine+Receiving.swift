@@ -138,30 +138,36 @@ extension RPCMachine {
 
   /// Parses in place if nothing is buffered; only an incomplete message is copied.
   private mutating func receiveMessage(_ stream: Int, _ bytes: RawSpan, at now: Instant, effects: inout Effects) {
-    guard streams[stream].bufferedCount == 0 else {
-      guard append(bytes, to: stream, at: now, effects: &effects) else { return }
-      consume(stream, bytes.byteCount, effects: &effects)
-      return parseBuffer(stream, at: now, effects: &effects)
-    }
+    guard streams[stream].bufferedCount == 0 else { return keep(bytes, of: stream, at: now, effects: &effects) }
     switch parse(stream, bytes) {
-    case .incomplete:
-      guard append(bytes, to: stream, at: now, effects: &effects) else { return }
-      consume(stream, bytes.byteCount, effects: &effects)
-      parseBuffer(stream, at: now, effects: &effects)
+    case .incomplete: keep(bytes, of: stream, at: now, effects: &effects)
     case .complete(let count):
       consume(stream, count, effects: &effects)
       let name = streams.name(stream)
       continueAfterMessage(stream, at: now, effects: &effects)
-      if count < bytes.byteCount, streams.find(name) != nil {
-        deliver(stream, bytes.extracting(count..<bytes.byteCount), at: now, effects: &effects)
-      }
+      guard count < bytes.byteCount, streams.find(name) != nil else { return }
+      let rest: RawSpan = bytes.extracting(count..<bytes.byteCount)
+      // One frame can hold thousands of a reply's parts, which is too many for a recursion.
+      if streams[stream].phase == .calling { return keep(rest, of: stream, at: now, effects: &effects) }
+      deliver(stream, rest, at: now, effects: &effects)
     case .malformed(let position, let hasHeader):
       refuse(stream, position: position, hasHeader: hasHeader, at: now, effects: &effects)
     }
   }
 
-  /// Looks for a complete message in the stream's buffer.
-  mutating func parseBuffer(_ stream: Int, at now: Instant, effects: inout Effects) {
+  private mutating func keep(_ bytes: RawSpan, of stream: Int, at now: Instant, effects: inout Effects) {
+    guard append(bytes, to: stream, at: now, effects: &effects) else { return }
+    consume(stream, bytes.byteCount, effects: &effects)
+    let name: SlotHandle = streams.name(stream)
+    // Only the parts of a reply follow each other without an answer in between.
+    while parseBuffer(stream, at: now, effects: &effects), streams.find(name) != nil,
+      streams[stream].phase == .calling, streams[stream].bufferedCount > 0
+    {}
+  }
+
+  /// Takes one message from the stream's buffer, and returns whether there was a whole one.
+  @discardableResult
+  mutating func parseBuffer(_ stream: Int, at now: Instant, effects: inout Effects) -> Bool {
     // The buffer is moved out of the stream, so that `parse` can change `self` while it borrows the bytes.
     var buffer: [UInt8] = []
     swap(&buffer, &streams[stream].buffer)
@@ -195,9 +201,11 @@ extension RPCMachine {
       consume(stream, takeHeld(stream, count), effects: &effects)
       resumeReading(stream, effects: &effects)
       continueAfterMessage(stream, at: now, effects: &effects)
+      return true
     case .malformed(let position, let hasHeader):
       refuse(stream, position: position, hasHeader: hasHeader, at: now, effects: &effects)
     }
+    return false
   }
 
   private mutating func parse(_ stream: Int, _ bytes: RawSpan) -> ParsedMessage {
@@ -254,7 +262,7 @@ extension RPCMachine {
   /// Advances the stream after a complete message. Call it only when the message's bytes are no longer borrowed.
   private mutating func continueAfterMessage(_ stream: Int, at now: Instant, effects: inout Effects) {
     switch streams[stream].phase {
-    case .calling: reuseOrEndCallStream(stream, at: now, effects: &effects)
+    case .calling where streams[stream].call < 0: reuseOrEndCallStream(stream, at: now, effects: &effects)
     case .streamOpening: continueAfterStreamAnswer(stream, at: now, effects: &effects)
     default: break
     }

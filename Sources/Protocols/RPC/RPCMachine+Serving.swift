@@ -16,6 +16,15 @@ extension RPCMachine {
     if connections.find(name) != nil { recount(slot, at: now, effects: &effects) }
   }
 
+  /// Sends one of many replies to a request that goes on waiting. `message` begins with `encodePart`'s header. Returns
+  /// false, and sends nothing, while the peer has no room for the last one, or if the request is gone.
+  public mutating func sendPart(_ message: [UInt8], to request: RequestID, effects: inout Effects) -> Bool {
+    guard let stream: Int = find(request), streamBacklog(StreamHandle(slot: request.slot)) == 0 else { return false }
+    write(stream, effects: &effects) { $0 += message }
+    flush(&effects)
+    return true
+  }
+
   /// Answers with an error text; the stream stays usable.
   public mutating func fail(
     _ request: RequestID, error: String, at now: Instant, effects: inout Effects

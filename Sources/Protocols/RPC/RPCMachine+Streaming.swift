@@ -159,7 +159,7 @@ extension RPCMachine {
     flush(&effects)
   }
 
-  private mutating func write(_ stream: Int, effects: inout Effects, _ body: (inout [UInt8]) -> Void) {
+  mutating func write(_ stream: Int, effects: inout Effects, _ body: (inout [UInt8]) -> Void) {
     let id = streams[stream].id
     send(Int(streams[stream].connection), effects: &effects) { output, connection in
       guard connection.stage == .multiplexed else { return body(&output) }

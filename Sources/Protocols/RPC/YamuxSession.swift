@@ -50,9 +50,10 @@ public struct YamuxSession: Sendable {
   private var pingDeadline: Instant?
   private var keepaliveAt: Instant
   private var lastReceived: Instant
-  /// The shortest that `measureRoundTrip` has found.
+  /// What `measureRoundTrip` has found.
   private var roundTrip: Interval?
   private var measuringSince: Instant?
+  private var bytesSinceMeasuring: Int = 0
   /// The pings of the keepalive count from 0, and would need four thousand years to get here.
   private static let measuringPingValue = UInt32.max
 
@@ -142,7 +143,8 @@ public struct YamuxSession: Sendable {
       if header.flags.contains(.synchronize) {
         YamuxHeader(.ping, flags: .acknowledge, length: header.length).encode(into: &output)
       } else if header.length == Self.measuringPingValue, let start = measuringSince.take() {
-        roundTrip = min(roundTrip ?? now - start, now - start)
+        // An answer that came behind bulk data has waited in a queue. Any other shows the route as it is now.
+        roundTrip = bytesSinceMeasuring < Self.initialWindow ? now - start : min(roundTrip ?? now - start, now - start)
       } else if pingDeadline != nil, header.length == pingValue &- 1 {
         pingDeadline = nil
         keepaliveAt = now + Self.keepaliveInterval
@@ -162,6 +164,7 @@ public struct YamuxSession: Sendable {
   ) throws(YamuxFailure) -> YamuxEvent? {
     payloadStream = header.stream
     payloadBytesLeft = header.kind == .data ? Int(header.length) : 0
+    if measuringSince != nil { bytesSinceMeasuring = min(bytesSinceMeasuring + payloadBytesLeft, Self.initialWindow) }
     discardsPayload = false
     var event: YamuxEvent?
     if header.flags.contains(.synchronize) {
@@ -306,6 +309,7 @@ public struct YamuxSession: Sendable {
   public mutating func measureRoundTrip(at now: Instant, output: inout [UInt8]) {
     guard measuringSince == nil else { return }
     measuringSince = now
+    bytesSinceMeasuring = 0
     YamuxHeader(.ping, flags: .synchronize, length: Self.measuringPingValue).encode(into: &output)
   }
 

@@ -67,6 +67,8 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   case addressesCountAsMachines
   /// One of several changes that are applied together does not reach the catalog's feed.
   case catalogChangeLost
+  /// A subscriber to the catalog goes on receiving after its token has been revoked.
+  case subscriberUnreviewed
 
   // Bugs in finding the other servers.
 
@@ -160,7 +162,7 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   /// The bugs found by the simulation of whole agents; the others are found with Raft alone.
   package static let ofAgents: [PlantedBug] = [
     .snapshotClaimsMore, .barrierRefused, .replacedServerFlaps, .heartbeatTimersGrow, .clustersMix,
-    .addressesCountAsMachines, .detourForgotten, .catalogChangeLost,
+    .addressesCountAsMachines, .detourForgotten, .catalogChangeLost, .subscriberUnreviewed,
   ]
   package static let ofConsensus = allCases.filter {
     !(ofAgents + ofAccidents + ofTasks + ofData + ofReleases).contains($0)

@@ -19,13 +19,9 @@ extension ServerMachine {
     if isLeader { locks.report(core.replica.state, into: &metrics) }
     let work = WorkMetrics(state: state, planning: core.activity.planning.map { ($0.id, $0.type) }, now: core.now.wall)
     let health = HealthScan(core)
-    if health == nil { scrapedHealth = HealthCache.Shared() }
-    let scraped = scrapedHealth
     return { metrics in
       work.report(isLeader: isLeader, withDispatchedJobs: withDispatchedJobs, into: &metrics)
-      var cache = scraped.cache.withLock { $0 }
-      health?.measure(into: &metrics, updating: &cache)
-      scraped.cache.withLock { [cache] in $0 = cache }
+      health?.measure(into: &metrics)
     }
   }
 

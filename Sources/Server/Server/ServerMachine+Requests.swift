@@ -123,6 +123,7 @@ extension ServerMachine {
       let isFollower = if case .leader = core.route { true } else { false }
       do {
         let prepared = try core.prepare(row, request)
+        if catalogFeed.subscribers.admit(request, at: prepared.subscription, &core, &effects) { return }
         if !(isFollower && prepared.prefersLeader) { return try core.answer(prepared, request, &effects) }
       } catch let error as RequestError where error.isDenial && isFollower {
         // Fall through to the leader. The token may be newer than our state, or be a secret that only a Nomad leader

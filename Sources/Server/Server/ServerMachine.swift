@@ -43,8 +43,6 @@ public struct ServerMachine {
   var catalogFeed = CatalogFeed()
   var separation = SeparationService()
   var reboots = RebootService()
-  /// Health findings that are cached from one metrics scrape to the next.
-  var scrapedHealth = HealthCache.Shared()
   /// Requests that did not fit into the budget of their turn, that is, one iteration of the event loop.
   var backlog = Backlog()
   /// Reused for the RPC events of each turn, to avoid allocating buffers.
@@ -297,7 +295,7 @@ public struct ServerMachine {
       core.cancelForwardedRead(of: .remote(id), &effects)
       core.activity.calls.forget(.remote(id))
     case .response(let call, let outcome): handleAnswer(to: call, outcome, in: batch, &effects)
-    case .sessionStarted: break
+    case .responsePart, .sessionStarted: break
     case .sessionEnded(let session):
       core.clients.sessionEnded(session)
       core.bans[session] = nil

@@ -278,3 +278,17 @@ extension String {
     unsafe start = larger
   }
 }
+
+extension RawSpan {
+  /// Where the UTF-8 of `text` first occurs. The standard library's generic search is far slower.
+  public func firstOffset(of text: String) -> Int? { text.withBytes { firstOffset(of: $0) } }
+
+  /// Where these bytes first occur.
+  public func firstOffset(of part: RawSpan) -> Int? {
+    guard part.byteCount > 0 else { return 0 }
+    for start in 0..<Swift.max(0, byteCount - part.byteCount + 1) where byte(at: start) == part.byte(at: 0) {
+      if extracting(start..<start + part.byteCount).equals(part) { return start }
+    }
+    return nil
+  }
+}

@@ -174,6 +174,31 @@ def test_bulk_data_passes_the_leader_only_if_it_must(options):
 
 
 @marks.root
+@marks.lasts(2)
+def test_a_push_stays_on_its_host(options):
+    site = Site(options, servers=1)
+    eventually(lambda: site.one.run("busybox ping -c 1 -W 1 10.92.2.1 && busybox ping -c 1 -W 1 10.92.0.1"))
+    token = json.loads(site.nomad("acl token create -type management -json"))["SecretID"]
+    for host in site.clients:
+        layer = os.urandom(20_000_000)
+        write_archive(host.root / "image.tar", layer)
+        before = [traffic(each) for each in (site.operator, host)]
+        expect_in(host.run(f"NOMAD_TOKEN={token} nomad image push -input image.tar app"), "to 2 hosts")
+        at_leader, at_host = (traffic(each) - former for each, former in zip((site.operator, host), before))
+        expect((at_leader < 5_000_000, at_host < 30_000_000), (True, True))
+        for holder in site.clients:
+            expect(any(blob.read_bytes() == layer for blob in blobs(holder)), True)
+    node = json.loads(site.one.run(f"NOMAD_TOKEN={token} nomad node status -self -json"))["ID"]
+    answer = site.one.run(f"echo x | nomad operator api -X PUT '/v1/images/chunk?holder={node}/guessed'")
+    expect_in(answer, "does not expect the upload")
+
+
+def traffic(host):
+    counters = json.loads(host.run("ip -j -s link show eth0"))[0]["stats64"]
+    return counters["tx"]["bytes"] + counters["rx"]["bytes"]
+
+
+@marks.root
 @marks.lasts(1)
 def test_path_that_drops_large_packets(package):
     server, client = Host("server"), Host("client")

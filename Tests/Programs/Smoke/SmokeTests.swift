@@ -12,6 +12,11 @@ import Testing
     #expect(result.violations == [], "\(result.configuration)\n\(result.standing)")
   }
 
+  @Test(arguments: [false, true]) func `a revoked token gets no more of the catalog`(isUnreviewed: Bool) {
+    let result = ScenarioResult.run(CatalogScenario(seed: 2, plantedBug: isUnreviewed ? .subscriberUnreviewed : nil))
+    #expect(result.violations.map { $0.contains("revoked") } == (isUnreviewed ? [true] : []), "\(result.violations)")
+  }
+
   @Test(arguments: [false, true]) func `the clients' catalogs equal the state, unless a change is lost`(isLost: Bool) {
     let result = ScenarioResult.run(CatalogScenario(seed: 1, plantedBug: isLost ? .catalogChangeLost : nil))
     #expect(result.violations.map { $0.contains("differs in") } == (isLost ? [true] : []), "\(result.violations)")

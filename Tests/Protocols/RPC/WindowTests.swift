@@ -21,7 +21,7 @@ private struct Link {
   private var unread: [Int] = []
   private var (up, down) = (Direction(), Direction())
   private var now = Instant.start
-  private let delay: Interval
+  private var delay: Interval
   private let nanosecondsPerByte: Int64
   private static let chunk = [UInt8](repeating: 0, count: 64 << 10)
 
@@ -31,6 +31,18 @@ private struct Link {
     receiver.measureRoundTrip(at: now, output: &output)
     streams = (0..<count).compactMap { receiver.open(tag: $0, output: &output) }
     unread = streams.map { _ in 0 }
+    up.packets.append((now + delay, output))
+  }
+
+  /// Ends the streams, changes the route, and begins a new transfer.
+  mutating func reroute(roundTripMilliseconds: Int64) throws {
+    var output: [UInt8] = []
+    for stream in streams { receiver.reset(stream, output: &output) }
+    up.packets.append((now + delay, exchange(&output, with: [])))
+    try run(seconds: 1)
+    delay = Interval(nanoseconds: roundTripMilliseconds * 500_000)
+    receiver.measureRoundTrip(at: now, output: &output)
+    streams = streams.indices.compactMap { receiver.open(tag: $0, output: &output) }
     up.packets.append((now + delay, output))
   }
 
@@ -102,6 +114,14 @@ private struct Link {
   func `a near or a slow link keeps the first window`(roundTrip: Int64, megabits: Int64) throws {
     var link = Link(roundTripMilliseconds: roundTrip, megabits: megabits)
     #expect(try link.run(seconds: megabits == 1 ? 30 : 1) > 0.9 && link.receiver.windowGrowth == 0)
+  }
+
+  @Test func `a link that was near is filled after it has become far`() throws {
+    var link = Link(roundTripMilliseconds: 1, megabits: 100)
+    try link.run(seconds: 1)
+    try link.reroute(roundTripMilliseconds: 100)
+    try link.run(seconds: 3)
+    #expect(try link.run(seconds: 3) > 0.95)
   }
 
   @Test func `a window shrinks again when its reader slows down, and goes with its stream`() throws {

@@ -9,16 +9,20 @@ import Wire
 import Workload
 
 /// Clients follow the catalog's feed while services and members change, under partitions, restarts, restores and
-/// changes of leader. Whenever the faults have ended, each client's copy must come to equal the state.
+/// changes of leader. Whenever the faults have ended, each client's copy must come to equal the state. Without faults,
+/// changes must arrive unasked, and with ACLs none may arrive for a revoked token.
 public final class CatalogScenario: Scenario {
   public let simulation: Simulation
   public let configuration: String
   private let servers: [VirtualAgent]
   private let clients: [VirtualAgent]
   private let followers: [VirtualDiscovery]
+  private let keepsHistory: Bool
   private var archive: [UInt8] = []
 
-  private enum Fault: CaseIterable { case none, partition, leaderDies, clientRestarts, clientFreezes, restore }
+  private enum Fault: CaseIterable {
+    case none, partition, leaderDies, clientRestarts, clientFreezes, clientIsSlow, restore
+  }
 
   public convenience init(seed: UInt64) { self.init(seed: seed, plantedBug: nil) }
 
@@ -26,8 +30,12 @@ public final class CatalogScenario: Scenario {
     let simulation = Simulation(seed: seed)
     let servers = simulation.addServers(3)
     let historyBytes = simulation.draw(from: [0, 2000, 1 << 20])
+    let token: String? = seed.isMultiple(of: 2) ? simulation.random.uuid() : nil
+    simulation.operatorToken = token
     for server in servers {
       server.plan.server?.adjust = { configuration in
+        configuration.acl.isEnabled = token != nil
+        configuration.initialManagementSecret = token
         configuration.privateNetwork = PrivateNetwork(PrivateNetwork.standardRange)
         configuration.catalogHistoryBytes = historyBytes
         configuration.region.testOverrides.plantedBug = plantedBug
@@ -35,10 +43,11 @@ public final class CatalogScenario: Scenario {
     }
     self.simulation = simulation
     self.servers = servers
+    keepsHistory = historyBytes == 1 << 20
     clients = (0..<2 + simulation.random.below(3)).map { simulation.addClient($0, of: servers) }
     for client in clients { client.plan.client?.offersPorts = true }
     followers = clients.map { VirtualDiscovery($0, in: simulation) }
-    configuration = "catalog: \(clients.count) clients, \(historyBytes) bytes of history"
+    configuration = "catalog: \(clients.count) clients, \(historyBytes) bytes of history, ACLs \(token != nil)"
   }
 
   public func play() {
@@ -55,13 +64,39 @@ public final class CatalogScenario: Scenario {
       simulation.run(until: simulation.now + .seconds(5))
       guard simulation.demandOfState("each copy equals the state", within: .seconds(60), defect) else { return }
     }
+    if keepsHistory { demandUnaskedChanges() }
+    if simulation.operatorToken != nil { demandRevocation() }
   }
 
-  private func change() {
+  private func demandUnaskedChanges() {
+    let before: [Int] = followers.map(\.callCount)
+    for _ in 0..<4 { change() }
+    simulation.run(until: simulation.now + .seconds(5))
+    guard simulation.demandOfState("each copy equals the state", within: .seconds(60), defect) else { return }
+    // A subscription may have come to its end meanwhile.
+    for (follower, count) in zip(followers, before) where follower.callCount > count + 1 {
+      simulation.checker.violation("a client has asked \(follower.callCount - count) times for changes")
+    }
+  }
+
+  /// The node registers again after its purge, but its former identity is worthless.
+  private func demandRevocation() {
+    let follower: VirtualDiscovery = followers[0]
+    follower.fixedToken = clients[0].client?.ownToken
+    simulation.demandSuccess("PUT", "/v1/node/\(clients[0].nodeID)/purge")
+    simulation.run(until: simulation.now + .seconds(3))
+    let revision: UInt64 = follower.machine.revision
+    change()
+    simulation.run(until: simulation.now + .seconds(10))
+    if follower.machine.revision != revision { simulation.checker.violation("a revoked token still receives changes") }
+  }
+
+  private func change(paddingBytes: Int = 1) {
     let id = simulation.draw(from: ["web", "db", "cache"])
     let number = simulation.random.below(1000)
     let tag = "\(JobAccess.tagPrefix)\(number)"
-    let services = [id, "shared"].map { #"{"Name": "\#($0)", "Provider": "nomad", "Tags": ["\#(tag)"]}"# }
+    let tags: String = #"["\#(tag)", "\#(String(repeating: "x", count: paddingBytes))"]"#
+    let services = [id, "shared"].map { #"{"Name": "\#($0)", "Provider": "nomad", "Tags": \#(tags)}"# }
     simulation.runJob(
       id, type: "service", tasks: [.main],
       group: """
@@ -88,6 +123,11 @@ public final class CatalogScenario: Scenario {
     case .leaderDies: simulation.restart(simulation.agreedLeader(of: "global") ?? servers[0], within: .seconds(10))
     case .clientRestarts: simulation.restart(simulation.draw(from: clients), within: .seconds(10))
     case .clientFreezes: simulation.freeze(simulation.draw(from: clients), for: .seconds(4))
+    case .clientIsSlow:
+      // These changes are more than the window of its subscription holds.
+      simulation.freeze(simulation.draw(from: clients), for: .seconds(15))
+      for _ in 0..<5 { change(paddingBytes: 30_000) }
+      simulation.run(until: simulation.lastThaw)
     case .restore:
       // The checker's history ends here.
       simulation.checker.ignoresViolations = true
@@ -117,7 +157,7 @@ public final class CatalogScenario: Scenario {
     }
     state.forEachJob { job in
       for service in job.groups.flatMap({ $0.services }) {
-        expected.append("\(job.key.id) \(service.name) \(service.tags.joined())")
+        expected.append("\(job.key.id) \(service.name) \(service.tags[0])")
       }
     }
     if state.services.isEmpty { return "no service is registered" }

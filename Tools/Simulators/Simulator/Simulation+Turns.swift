@@ -131,6 +131,8 @@ extension Simulation {
       } else {
         agent.answers[call] = result
       }
+    case .uploaded: preconditionFailure("a virtual node gives no tickets")
+    case .answeredInPart(let call, let reply): after(.zero) { agent.partHandler(call, reply) }
     case .status(let text): note("\(agent.plan.name) status: \(text)")
     // No scenario reads the recovery file.
     case .configurationCommitted: agent.credentials?.hasFormed = true

@@ -34,6 +34,8 @@ public final class Simulation {
   var waitsForSlowestEntry = false
   /// Directed pairs that nothing passes between.
   var cuts: Set<Cut> = []
+  /// What every HTTP request presents.
+  var operatorToken: String?
   var nextPort: UInt16 = 30_000
   /// The faults that are being injected.
   var faults: FaultPlan?

@@ -46,6 +46,8 @@ public final class VirtualAgent {
   public internal(set) var hasLeft: Bool?
   public internal(set) var answers: [LocalCallID: Result<[UInt8], RPCErrorMessage>] = [:]
 
+  /// Takes the parts of replies.
+  var partHandler: (LocalCallID, [UInt8]) -> Void = { _, _ in }
   var answerHandlers: [LocalCallID: (Result<[UInt8], RPCErrorMessage>) -> Void] = [:]
   /// HTTP API responses, by request.
   public internal(set) var responses: [VirtualRequest: HTTPResponse] = [:]

@@ -22,6 +22,7 @@ extension Simulation {
     from host: IPAddress = .loopback
   ) -> [VirtualRequest] {
     guard let process = agent.process else { return [] }
+    let headers: [HTTPHeader] = headers + (operatorToken.map { [HTTPHeader("X-Nomad-Token", $0)] } ?? [])
     var bytes: [UInt8] = []
     var requests: [VirtualRequest] = []
     for line in lines {

@@ -13,11 +13,18 @@ final class VirtualDiscovery {
   private var effects: Effects
   private var life = 0
   private var call: LocalCallID?
+  private(set) var callCount: Int = 0
+  /// The token that it presents instead of its client's present one.
+  var fixedToken: String?
 
   init(_ agent: VirtualAgent, in simulation: Simulation) {
     self.agent = agent
     self.simulation = simulation
     effects = Effects(seed: simulation.random.next())
+    agent.partHandler = { [unowned self] id, reply in
+      guard id == call else { return }
+      machine.handleReply(reply, isPart: true, at: self.simulation.now, effects: &effects)
+    }
   }
 
   /// Follows the catalog whenever the agent runs. A restarted agent begins with the copy of its last run.
@@ -38,7 +45,8 @@ final class VirtualDiscovery {
 
   private func send(_ request: CatalogCall) {
     if let former = call.take() { simulation.turn(agent) { $0.cancelOwnCall(former, at: $1) } }
-    let body = request.body(region: agent.plan.region, token: agent.client?.ownToken ?? "")
+    let body = request.body(region: agent.plan.region, token: fixedToken ?? agent.client?.ownToken ?? "")
+    callCount += 1
     var sent: LocalCallID?
     sent = simulation.call(agent, request.method) { bytes in
       bytes = body

@@ -61,7 +61,7 @@ struct Stage: Sendable {
     if PlantedBug.ofRollbacks.contains(plantedBug) { return rollbacks }
     if PlantedBug.ofAccidents.contains(plantedBug) { return accidents }
     if plantedBug == .detourForgotten { return reach }
-    if plantedBug == .catalogChangeLost { return catalog }
+    if plantedBug == .catalogChangeLost || plantedBug == .subscriberUnreviewed { return catalog }
     if plantedBug == .clustersMix || plantedBug == .addressesCountAsMachines { return setup }
     return PlantedBug.ofConsensus.contains(plantedBug) ? raft : operation
   }

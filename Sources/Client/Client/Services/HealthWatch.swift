@@ -27,6 +27,9 @@ struct HealthWatch: Hashable, Sendable {
   private var longestFailedRun = Interval.zero
   /// A service is not registered yet because its port is not open. That delays health, but never denies it.
   private var awaitsPort = false
+  /// Under `ReleaseRules`, what has no check and does not listen only has to stay up, from its start on.
+  private var mayBeWorker: Bool = false
+  private var countsFromStart: Bool = false
   /// Whether the allocation takes over another's traffic. If so, it is not healthy while external checks or maintenance
   /// mode exclude it in Consul. For an allocation that is updated in place, the exclusion loses no traffic.
   var mustGetTraffic = false
@@ -44,6 +47,7 @@ struct HealthWatch: Hashable, Sendable {
     isStep = allocation.isStep
     minHealthyTime = rule.minHealthyTime
     if group.releaseRules != nil {
+      mayBeWorker = (group.services + group.tasks.flatMap(\.services)).allSatisfy(\.checks.isEmpty)
       isRollback = allocation.job?.isRollback == true
       // A program that refuses its files ends at once, and must not count as healthy meanwhile.
       if isRollback { minHealthyTime = min(minHealthyTime, .seconds(1)) }
@@ -74,7 +78,8 @@ struct HealthWatch: Hashable, Sendable {
 
   private var healthyAt: Instant? {
     guard let healthySince, let upSince else { return nil }
-    return max(healthySince + minHealthyTime, min(upSince + longestFailedRun + minHealthyTime, failsAt))
+    let start: Instant = countsFromStart ? upSince : healthySince
+    return max(healthySince, start + minHealthyTime, min(upSince + longestFailedRun + minHealthyTime, failsAt))
   }
 
   /// Returns nil while health is undecided. A task's restart begins `min_healthy_time` anew.
@@ -98,6 +103,7 @@ struct HealthWatch: Hashable, Sendable {
     upSince = isUp ? upSince ?? now : nil
     if let failure = services.failure { return .unhealthy(failure.text) }
     if let refusal = services.refusal, refusal.isFinal { return .unhealthy(refusal.text) }
+    countsFromStart = mayBeWorker && !services.readiness.isListening
     if isRollback, services.readiness.isListening { minHealthyTime = .zero }
     let exclusion = mustGetTraffic ? services.exclusion?.text : nil
     // In every `health_check` mode, a version that Consul does not list must not replace a listed version.

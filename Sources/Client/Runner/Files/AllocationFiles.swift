@@ -192,7 +192,7 @@ public final class AllocationFiles {
       (name: $0, where: runner.processes(of: TaskID(allocation: allocation, task: $0)))
     }
     loop.submitWork(in: .replies) {
-      TaskUsage.measure(tasks)
+      TaskUsage.measureOneOfMany(tasks)
     } completion: { [weak self] usages in
       guard let self else { return }
       let reply = UsageReply(usages, since: self.usages[allocation] ?? [:], megahertz: megahertz, at: loop.wall)

@@ -71,6 +71,14 @@ struct BlobDirectory: Sendable {
     return progress
   }
 
+  /// Also reads a blob that is still arriving, but only whole chunks of it. Whoever takes them verifies the blob.
+  func readArrived(_ chunk: ImageChunk, of image: PushedImage) -> ImageProgress {
+    var progress: ImageProgress = ImageProgress()
+    let count: Int = min(ImageChunk.bytesMax, chunk.count > 0 ? chunk.count : .max)
+    progress.data = open(image.files[chunk.blob] + ImageOrder.partialSuffix)?.read(at: Int64(chunk.offset), count) ?? []
+    return progress.data.count == count ? progress : read(chunk, of: image)
+  }
+
   /// Whether bytes before the chunk are missing.
   func hasGap(before chunk: ImageChunk, of image: PushedImage) -> Bool {
     let file = image.files[chunk.blob]

@@ -1,5 +1,6 @@
 import Base
 import Client
+import Crypto
 import Reactor
 import Workload
 
@@ -21,11 +22,17 @@ public final class BlobStore {
   private let fetches: SharedTasks<ImageReference, ImageProgress>
   /// Of the uploaded chunks that wait for the disk, and of those that wait for an earlier chunk.
   private var queuedBytes = 0, earlyBytes = 0
-  private var earlyChunks: [() -> Void] = []
+  /// What waits for the next chunk to be written: early chunks, and reads that follow an upload.
+  private var waiters: [() -> Void] = []
+  /// The pushes that this node is receiving, with the time of their last sign of life.
+  private var uploads: [ImageReference: (image: PushedImage, ticket: String, activeAt: Instant)] = [:]
 
   /// Chunks that wait are in memory. Early ones have a limit of their own, so that they cannot keep others out.
   private static let waitingBytesMax = 32 << 20
   private static let gapTimeMax = Interval.seconds(20)
+  /// A read waits for an upload that has been silent for less than this. A ticket lasts longer.
+  private static let pauseMax: Interval = .seconds(5)
+  private static let ticketLifetime: Interval = .minutes(10)
 
   /// The folder of the blobs, given `RunnerSettings.records`.
   public static func path(in records: String) -> String { records + "/pushed-images" }
@@ -43,6 +50,19 @@ public final class BlobStore {
     guard order.verb == .survey || (order.image.isWellFormed && order.image.blobs.indices.contains(order.chunk.blob))
     else { return completion(ImageProgress(failure: "the image has no such layer", isDamaged: true)) }
     tasks.start { completion(try await self.perform(order)) }
+  }
+
+  /// Takes a chunk that has not passed the leader. The ticket stands for the leader's permission.
+  public func upload(_ request: ImageRequest, completion: @escaping Completion) {
+    let ticket: [UInt8] = Array(request.destination.ticket.utf8)
+    guard let upload = uploads.values.first(where: { Array($0.ticket.utf8).isEqualInConstantTime(to: ticket) }),
+      tasks.loop.now < upload.activeAt + Self.ticketLifetime
+    else { return completion(ImageProgress(failure: "this host does not expect the upload; push the image again")) }
+    var order: ImageOrder = ImageOrder()
+    order.verb = .write
+    order.image = upload.image
+    order.chunk = request.chunk
+    perform(order, completion: completion)
   }
 
   private func perform(_ order: ImageOrder) async throws -> ImageProgress {
@@ -71,7 +91,15 @@ public final class BlobStore {
   }
 
   private func serve(_ chunk: ImageChunk, of image: PushedImage) async throws -> ImageProgress {
-    var reply = try await tasks.loop.work(in: .disk) { [directory] in directory.read(chunk, of: image) }
+    var reply: ImageProgress
+    let deadline: Instant = tasks.loop.now + Self.gapTimeMax
+    while true {
+      reply = try await tasks.loop.work(in: .disk) { [directory] in directory.readArrived(chunk, of: image) }
+      guard reply.data.isEmpty, chunk.offset < image.blobs[chunk.blob].size, tasks.loop.now < deadline,
+        let upload = uploads[image.reference], tasks.loop.now < upload.activeAt + Self.pauseMax
+      else { break }
+      try await nextWrite()
+    }
     guard chunk.wantsOffer, !reply.data.isEmpty else { return reply }
     var rest = ImageChunk()
     rest.blob = chunk.blob
@@ -103,14 +131,7 @@ public final class BlobStore {
       if let progress = try await write(upload, of: image, bytes: bytes, unlessEarly: mayWait) { return progress }
       earlyBytes += bytes
       defer { earlyBytes -= bytes }
-      try await callback { (finish: @escaping (()) -> Void) in
-        let timer = DelayedCall(on: tasks.loop, after: .seconds(1)) { [weak self] in self?.wakeEarlyChunks() }
-        earlyChunks.append {
-          timer.cancel()
-          finish(())
-        }
-        return timer.cancel
-      }
+      try await nextWrite()
     }
     return ImageProgress(failure: "too many images are being pushed; try again")
   }
@@ -124,20 +145,43 @@ public final class BlobStore {
     let progress: ImageProgress? = try await inTurn {
       unlessEarly && $0.hasGap(before: upload, of: image) ? nil : $0.write(upload, of: image, isCompressed: true)
     }
-    if progress != nil { wakeEarlyChunks() }
+    guard let progress else { return nil }
+    uploads[image.reference]?.activeAt = tasks.loop.now
+    wakeWaiters()
     return progress
   }
 
-  private func wakeEarlyChunks() { for wake in exchange(&earlyChunks, with: []) { wake() } }
+  /// Returns after a second at the latest.
+  private func nextWrite() async throws {
+    try await callback { (finish: @escaping (()) -> Void) in
+      let timer = DelayedCall(on: tasks.loop, after: .seconds(1)) { [weak self] in self?.wakeWaiters() }
+      waiters.append {
+        timer.cancel()
+        finish(())
+      }
+      return timer.cancel
+    }
+  }
+
+  private func wakeWaiters() { for wake in exchange(&waiters, with: []) { wake() } }
 
   /// A long fetch is reported as busy and goes on, so that the leader's call does not time out. It then asks again.
   private func hold(_ image: PushedImage) async throws -> ImageProgress {
     var busy = ImageProgress()
     busy.isBusy = true
-    let progress = try await tasks.wait(atMost: .seconds(10)) { try await self.fetch(image.reference) } ?? busy
+    // This node's own fetch must not wait for an upload that only its answer lets continue.
+    uploads[image.reference]?.activeAt = tasks.loop.now + (.zero - Self.pauseMax)
+    var progress = try await tasks.wait(atMost: .seconds(10)) { try await self.fetch(image.reference) } ?? busy
     // An unfinished push can be replaced by one with other layers.
     let isOther = progress.image.map { $0.blobs != image.blobs || $0.architecture != image.architecture }
-    return isOther == true ? ImageProgress(failure: "another push is in the way; try again") : progress
+    if isOther == true { return ImageProgress(failure: "another push is in the way; try again") }
+    uploads = uploads.filter { tasks.loop.now < $0.value.activeAt + Self.ticketLifetime }
+    let former = uploads.removeValue(forKey: image.reference)
+    if !progress.missing.isEmpty, let ticket: String = former?.ticket ?? SecureRandom.uuid() {
+      uploads[image.reference] = (image, ticket, tasks.loop.now)
+      progress.ticket = ticket
+    }
+    return progress
   }
 
   /// Fetches what other nodes have of an image. It is complete if the result has neither `missing` nor a `failure`.

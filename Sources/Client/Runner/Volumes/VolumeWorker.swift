@@ -88,9 +88,9 @@ public struct VolumeWorker {
     case .measure: return [try sender.measure(scratch.openSource(order.volume.path).view)]
     case .send:
       let source = try scratch.openSource(order.volume.path)
-      try yieldingWhileTasksRun { try sender.send(order.pass, from: source.view, since: order.snapshot.time) }
+      try sender.send(order.pass, from: source.view, since: order.snapshot.time)
     case .receive, .restore, .convert:
-      do { try yieldingWhileTasksRun { try fetch(scratch) } } catch {
+      do { try fetch(scratch) } catch {
         // A repeated move builds on what has arrived, unless that crowds the disk.
         keepsCopy = try order.verb == .receive && scratch.room.fits(DiskRoom.reservedBytes)
         throw error
@@ -100,11 +100,6 @@ public struct VolumeWorker {
       throw VolumeFailure("the agent serves this order itself")
     }
     return [VolumeSnapshot()]
-  }
-
-  /// Somebody waits for a restore, and for the later passes of a move.
-  private func yieldingWhileTasksRun(_ body: () throws -> Void) rethrows {
-    if order.verb == .restore || order.pass != .live { try body() } else { try ControlGroup.yieldingToTasks(body) }
   }
 
   /// Saves the volumes as they are during one pause.

@@ -68,7 +68,7 @@ struct ComposeRelease {
   private var hasCheck: Bool { !service.check.isEmpty && !service.isStep }
 
   /// Whether nothing says that it is a server.
-  private var isWorker: Bool {
+  var isWorker: Bool {
     service.endpoints.isEmpty && service.backendPort == nil && service.bindings.isEmpty && service.check.isEmpty
       && !service.runsDatabase
   }

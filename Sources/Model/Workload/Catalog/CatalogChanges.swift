@@ -1,3 +1,4 @@
+import Base
 import Wire
 
 /// The fields by which `ServiceRegistration.List` asks for `CatalogChanges`. Nomad's servers ignore them.
@@ -7,12 +8,15 @@ public struct CatalogChangesQuery: Record, Sendable {
   public var position: UInt64?
   /// The checksum of each of the client's shards; empty while the client expects its position to be known.
   public var checksums: [UInt64] = []
+  /// The client takes further changes as parts of the reply, instead of asking for each.
+  public var subscribes: Bool = false
 
   public init() {}
 
   public mutating func declare(_ field: inout Fields) {
     field("NomaddPosition", &position, .omitEmpty)
     field("NomaddShardChecksums", &checksums, .omitEmpty)
+    field("NomaddSubscribes", &subscribes, .omitEmpty)
   }
 }
 
@@ -29,6 +33,17 @@ public struct CatalogChanges: Record, Sendable {
   public var hasMore = false
 
   public init() {}
+
+  /// A reply of one of nomadd's servers.
+  public init(edits: [Encoded<CatalogEdit>]) {
+    isSupported = true
+    supportsEdits = true
+    self.edits = edits
+  }
+
+  /// The least time between two replies to one client. Changes in that time come together, so however fast the catalog
+  /// changes, the servers of a region send at most 8,000 replies a second.
+  public static func spacing(hosts: Int) -> Interval { .milliseconds(Int64(min(max(hosts / 8, 20), 10_000))) }
 
   public mutating func declare(_ field: inout Fields) {
     field("NomaddEdits", &edits, .omitEmpty)

@@ -32,10 +32,17 @@ public struct ImageRequest: Record, Sendable {
   public var name = ""
   public var digest = ""
   /// The ID of the node to write to or read from. A read without one asks for the image's record and its holders.
+  /// For an upload, a slash and the node's `ImageProgress.ticket` may follow.
   public var holder = ""
   public var chunk = ImageChunk()
 
   public init() {}
+
+  /// The parts of `holder`.
+  public var destination: (node: String, ticket: String) {
+    let node: Substring = holder.prefix { $0 != "/" }
+    return (String(node), String(holder[node.endIndex...].dropFirst()))
+  }
 
   public mutating func declare(_ field: inout Fields) {
     field("Name", &name)
@@ -97,6 +104,8 @@ public struct ImageProgress: Record, Sendable {
   /// What was read; empty if the node lacks the blob.
   public var data: [UInt8] = []
   public var offer: DirectOffer?
+  /// With it, the node takes the missing chunks at its own HTTP port. The leader gives it only to whoever may push.
+  public var ticket: String = ""
   public var image: PushedImage?
   /// Why a node could not do its part; another might.
   public var failure = ""
@@ -111,6 +120,9 @@ public struct ImageProgress: Record, Sendable {
     self.isDamaged = isDamaged
   }
 
+  /// The failure as the error of an RPC; nil without one.
+  public var errorText: String? { failure.isEmpty ? nil : CodedError(isDamaged ? 400 : 503, failure).text }
+
   public mutating func declare(_ field: inout Fields) {
     field("Busy", &isBusy)
     field("Missing", &missing)
@@ -118,6 +130,7 @@ public struct ImageProgress: Record, Sendable {
     field("Files", &files, .sparse)
     field("Data", &data, .sparse)
     field("Offer", &offer, .sparse)
+    field("Ticket", &ticket, .sparse)
     field("Image", &image, .sparse)
     field("Failure", &failure)
     field("Damaged", &isDamaged, .sparse)
@@ -142,4 +155,9 @@ public struct ImageListing: Record, Sendable {
     field("Copies", &copies)
     field("Jobs", &jobs)
   }
+}
+
+extension PushedImage {
+  /// In a request of `Nomadd.PushImage`, the ID of the node whose agent has passed it on.
+  public static let nearNodeField: StaticString = "NearNode"
 }

@@ -90,7 +90,9 @@ final class DiscoveryShell {
     machine.handleDisconnected(id, end, at: loop.now, effects: &effects)
   }
 
-  func replied(_ reply: [UInt8]) { machine.handleReply(reply, at: loop.now, effects: &effects) }
+  func replied(_ reply: [UInt8], isPart: Bool = false) {
+    machine.handleReply(reply, isPart: isPart, at: loop.now, effects: &effects)
+  }
 
   func callFailed(_ reason: String) { machine.handleCallFailure(reason, at: loop.now, effects: &effects) }
 

@@ -7,12 +7,16 @@ import Wire
 
 /// `nomad port-forward`. Each connection has a process and an `exec` stream of its own, so none holds up another.
 struct PortForwardCommand {
+  private typealias Found = Result<AllocationView, ClientError>
+
   private let service: ChosenTask
   private let port: UInt16
   private let call: Invocation
 
   /// Further connections wait to be accepted. An agent allows an address 100 by default.
   private static let connectionsMax = 64
+  /// Connections within this time share one search for the instance. A replaced instance goes on for at least as long.
+  private static let instanceNanoseconds: Int64 = 1_000_000_000
 
   static func make() -> Subcommand {
     Subcommand(
@@ -36,7 +40,7 @@ struct PortForwardCommand {
     if let name = names.first { return call.fail("The job has no service \(name.quoted), only \(service.group)") }
     let command = PortForwardCommand(service: service, port: port, call: call)
     do throws(ClientError) {
-      try command.forward(isTrial: true) { true }
+      try command.forward(to: service.instance(mustRun: true), isTrial: true) { true }
       let (listener, bound) = try listen(at: local, for: port)
       if call.flags.bool(.json) {
         let result: JSONValue = [
@@ -79,6 +83,7 @@ struct PortForwardCommand {
   private func serve(_ listener: Int32) throws(ClientError) -> Never {
     let parent = getpid()
     var children: [pid_t] = []
+    var recent: (instance: Found, until: Int64)?
     while true {
       if call.system.ssh.session?.hasEnded == true {
         throw ClientError(text: "the SSH session has ended; run the command again")
@@ -88,19 +93,27 @@ struct PortForwardCommand {
       guard unsafe poll(&event, 1, 200) > 0 else { continue }
       let connection = accept(listener, nil, nil)
       if connection < 0, errno == EINTR || errno == ECONNABORTED { continue }
+      let found: Found =
+        recent.flatMap { call.system.now() < $0.until ? $0.instance : nil } ?? findInstance(remembering: &recent)
       let child = connection < 0 ? -1 : fork()
       guard child >= 0 else { throw ClientError(text: "cannot accept a connection: \(systemMessage(errno))") }
       if child == 0 {
         close(listener)
-        carry(connection, for: parent)
+        carry(connection, to: found, for: parent)
       }
       children.append(child)
       close(connection)
     }
   }
 
+  private func findInstance(remembering recent: inout (instance: Found, until: Int64)?) -> Found {
+    let found: Found = Result { () throws(ClientError) in try service.instance(mustRun: true) }
+    recent = (found, call.system.now() + Self.instanceNanoseconds)
+    return found
+  }
+
   /// Any end but an orderly one resets the connection, so that half of an answer does not pass for the whole.
-  private func carry(_ connection: Int32, for parent: pid_t) -> Never {
+  private func carry(_ connection: Int32, to instance: Found, for parent: pid_t) -> Never {
     func setReset(_ isOn: Bool) {
       var value = linger(l_onoff: isOn ? 1 : 0, l_linger: 0)
       unsafe setsockopt(STDIN_FILENO, SOL_SOCKET, SO_LINGER, &value, socklen_t(MemoryLayout<linger>.size))
@@ -109,17 +122,20 @@ struct PortForwardCommand {
     dup2(connection, STDIN_FILENO)
     close(connection)
     setReset(true)
-    do throws(ClientError) { setReset(try !forward(isTrial: false) { getppid() == parent }) } catch {
+    do throws(ClientError) { setReset(try !forward(to: instance.get(), isTrial: false) { getppid() == parent }) } catch
+    {
       call.console.error("A connection has failed: \(error.text)")
     }
     _exit(0)
   }
 
-  /// Joins the socket at standard input to the port of the current instance. False if this side has given up.
+  /// Joins the socket at standard input to the port of the instance. False if this side has given up.
   @discardableResult
-  private func forward(isTrial: Bool, while isWanted: () -> Bool) throws(ClientError) -> Bool {
+  private func forward(to instance: AllocationView, isTrial: Bool, while isWanted: () -> Bool) throws(ClientError)
+    -> Bool
+  {
     let action = BuiltInAction.forward(port: port, isTrial: isTrial)
-    let (path, query) = action.target(in: try service.instance(mustRun: true))
+    let (path, query) = action.target(in: instance)
     let request = service.client.request("GET", path, query + [("task", service.task), ("tty", "false")])
     var failure: String?
     var errors: [UInt8] = []

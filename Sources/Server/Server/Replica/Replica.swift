@@ -14,6 +14,8 @@ struct Replica: Sendable {
   var watches = WatchTable()
   /// What clients replicate of `state`; nil until `CatalogFeed` has made it.
   var catalog: CatalogProjection?
+  /// What the last search for problems has found in `state`.
+  let health: HealthCache.Shared = HealthCache.Shared()
   /// The state differs from the majority's: this server answers no reads, leads only if nobody else can, and asks for
   /// the leader's state.
   var hasDiverged = false

@@ -71,6 +71,8 @@ struct PreparedRead {
   /// If not empty, the allocations to send to a client once their workload identities are signed; `content` is then not
   /// used.
   var unsignedAllocations: [Allocation] = []
+  /// The position in the catalog from which the caller would take the changes as a stream, instead of this reply.
+  var subscription: UInt64?
   let content: Content
 
   /// Makes the reply, on any thread, so it works on a copy of the state.

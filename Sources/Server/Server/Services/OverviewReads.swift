@@ -88,15 +88,24 @@ enum OverviewReads {
 }
 
 extension DiagnosticScan {
-  mutating func addRecords(of state: StateStore, zones: TimeZones, at now: WallTime, for rights: Rights = .management) {
+  /// The allocations of jobs that are not wanted count only for their nodes.
+  mutating func addRecords(
+    of state: StateStore, zones: TimeZones, at now: WallTime, for rights: Rights = .management,
+    ofJobs isWanted: (Job) -> Bool = { _ in true }
+  ) {
     state.forEachNode { add(NodeOutline(rights.isTenant ? $0.shown(toTenantWith: rights, in: state) : $0)) }
+    var others: Set<JobKey> = []
     state.forEachJob { job in
+      guard isWanted(job) else { return _ = others.insert(job.key) }
       let source = state.submission(of: job.key, version: job.version)?.source
       add(JobOutline(job, versions: state.versions(of: job.key), source: source, zones: zones, at: now))
     }
     state.forEachDeployment { add($0) }
     state.forEachEvaluation { add($0) }
-    state.forEachAllocation { add($0) }
+    state.forEachAllocation { allocation in
+      guard others.contains(allocation.jobKey) else { return add(allocation) }
+      addToNode(allocation, of: state.job(allocation.jobKey))
+    }
     for service in state.services { add(service) }
     for claim in state.volumeClaims { add(claim) }
   }

@@ -54,6 +54,9 @@ extension ServerMachine {
       { $0.catalogFeed.deadline($0.core) },
       { server, event, effects in server.catalogFeed.handle(event, &server.core, &effects) })
     visit(
+      { $0.catalogFeed.subscribers.deadline($0.core) },
+      { server, event, effects in server.catalogFeed.subscribers.handle(event, &server.core, &effects) })
+    visit(
       { $0.streams.deadline($0.core) },
       { server, event, effects in server.streams.handle(event, &server.core, &effects) })
     visit(

@@ -122,7 +122,7 @@ def fleet(table):
                 stage["nodesDown"], sum(row["failed"] for row in stage["rows"]))
 
     cores, resident, anonymous, gap, down, failed = table.on_each(measure)
-    table.add(f"{size.clients:,} clients at work: cores of all servers", cores, 10, is_cost=True)
+    table.add(f"{size.clients:,} clients at work: cores of all servers", cores, 4, is_cost=True)
     table.add("their anonymous memory, MB", anonymous, 10, is_cost=True)
     table.add("their resident memory, with mapped files, MB", resident, is_cost=True)
     table.add("gap when the leader is killed, ms", gap, is_cost=True)

@@ -28,6 +28,16 @@ SERVICES = f"""  web:
     volumes: ["data:/var/lib/postgresql/data"]
     healthcheck: {{test: pg_isready -h 127.0.0.1 -U postgres, interval: 1s, retries: 60}}
 """
+# A worker has no check, so nomadd sees that it stays up for five seconds, and Compose does not.
+WITH_WORKER = SERVICES.replace("{db: {condition: service_healthy}}", "{migrate: {condition: $DONE}}") + """  migrate:
+    build: .
+    command: sleep 1
+    depends_on: {db: {condition: service_healthy}}
+  worker:
+    build: .
+    command: sh -c 'trap exit TERM; sleep 1000000 & wait'
+    depends_on: {migrate: {condition: $DONE}}
+"""
 # Docker Hub's mirror, at which `nomad deploy` looks the tag up. The image is pulled before anything is measured.
 REGISTRY = """import pathlib, signal, registry
 registry.Registry(pathlib.Path.cwd()).add_folder("library/postgres", "postgres", Cmd=["/bin/database"])
@@ -78,6 +88,13 @@ def test_release_speed(package, options):
         visitor.saw(*(f"{edition}{number}nomadd" for _, edition, _ in rows))
         views += visitor.views
         site.remove("shop")
+
+    site.write("shop", WITH_WORKER.replace("$DONE", "service_completed_successfully"), "volumes: {data: {}}")
+    for column, command in (("Compose", UP), ("nomadd", "nomad deploy")):
+        site.host.run(f"cd shop; {command}")
+        for number in range(ROUNDS):
+            measure("with migration and worker", column, f"w{number}", command)
+    site.serves(f"w{ROUNDS - 1}nomadd")
 
     print(f"\n{'seconds':26}{'nomadd':>8}{'Compose':>9}{'ratio':>7}")
     for row, columns in times.items():

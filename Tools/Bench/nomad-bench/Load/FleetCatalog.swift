@@ -74,20 +74,26 @@ final class FleetCatalog {
 
   /// `known` is the index at which the client's copy was last complete.
   private func follow(_ cursor: CatalogCursor, knowing known: UInt64, as client: FleetClient) {
-    client.send(cursor.nextCall, within: nil) { [weak self] result in
-      guard let self else { return }
-      var cursor = cursor
-      guard let (changes, byteCount) = client.decode(result, { (try cursor.advance(by: $0), $0.count) }) else {
+    var cursor: CatalogCursor = cursor
+    var known: UInt64 = known
+    // Returns the pause before the next query.
+    let take: (Result<[UInt8], BenchFailure>) -> Interval? = { [weak self] result in
+      guard let self, let (changes, byteCount) = client.decode(result, { (try cursor.advance(by: $0), $0.count) })
+      else { return nil }
+      guard let changes, !changes.hasMore || !changes.shards.isEmpty else { return .zero }
+      let index: UInt64 = changes.hasMore ? known : cursor.index
+      progress.moveClient(from: exchange(&known, with: index), to: index, at: loop.now)
+      return pause(afterBytes: byteCount) + loop.random.interval(.zero, Self.lagMax)
+    }
+    client.send(cursor.nextCall, within: nil) { part in
+      _ = take(.success(part))
+    } then: { [weak self] result in
+      guard let wait: Interval = take(result) else {
         cursor.interrupt()
-        return fleet.repeatQuery { [weak self] in self?.follow(cursor, knowing: known, as: client) }
+        self?.fleet.repeatQuery { [weak self] in self?.follow(cursor, knowing: known, as: client) }
+        return
       }
-      guard let changes, !changes.hasMore || !changes.shards.isEmpty else {
-        return follow(cursor, knowing: known, as: client)
-      }
-      let index = changes.hasMore ? known : cursor.index
-      progress.moveClient(from: known, to: index, at: loop.now)
-      let wait = pause(afterBytes: byteCount) + loop.random.interval(.zero, Self.lagMax)
-      loop.after(wait) { [weak self] in self?.follow(cursor, knowing: index, as: client) }
+      self?.loop.after(wait) { [weak self] in self?.follow(cursor, knowing: known, as: client) }
     }
   }
 }

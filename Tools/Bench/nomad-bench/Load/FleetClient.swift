@@ -276,19 +276,23 @@ final class FleetClient {
     }
   }
 
-  func send(_ query: CatalogCall, within limit: Interval?, then done: @escaping ReplyHandler) {
-    call(query.method, query.body(region: fleet.cluster.region, token: token), within: limit, then: done)
+  func send(
+    _ query: CatalogCall, within limit: Interval?, forEachPart partHandler: FleetSession.PartHandler? = nil,
+    then done: @escaping ReplyHandler
+  ) {
+    let body: [UInt8] = query.body(region: fleet.cluster.region, token: token)
+    call(query.method, body, within: limit, forEachPart: partHandler, then: done)
   }
 
   // MARK: Calls
 
   private func call(
     _ method: RPCMethod, _ body: [UInt8], within limit: Interval? = BenchLoop.attemptTimeout,
-    then done: @escaping ReplyHandler
+    forEachPart partHandler: FleetSession.PartHandler? = nil, then done: @escaping ReplyHandler
   ) {
     if session == nil || session?.failure != nil { session = fleet.connect() }
     guard let session else { return done(.failure(BenchFailure("no server answers"))) }
-    session.call(method, body, within: limit, then: done)
+    session.call(method, body, within: limit, forEachPart: partHandler, then: done)
   }
 
   /// Nil if the call has failed. A reply that cannot be decoded ends the run.

@@ -9,7 +9,10 @@ final class FleetSession: BenchConnection {
     var isInbound = false
     var buffer: [UInt8] = []
     var handler: ReplyHandler?
+    var partHandler: PartHandler?
   }
+
+  typealias PartHandler = ([UInt8]) -> Void
 
   /// The first byte of a session whose streams choose their mode, and of a stream for calls.
   private static let sessionByte: UInt8 = 6
@@ -29,7 +32,7 @@ final class FleetSession: BenchConnection {
   private var streams: [Int32: Stream] = [:]
   private var nextTag: Int32 = 0
   private var idle: [Stream] = []
-  private var unsent: [(request: [UInt8], handler: ReplyHandler)] = []
+  private var unsent: [(request: [UInt8], handler: ReplyHandler, partHandler: PartHandler?)] = []
 
   init(to address: SocketAddress, securing handshake: TLSHandshake?, on loop: BenchLoop) {
     self.loop = loop
@@ -38,7 +41,10 @@ final class FleetSession: BenchConnection {
   }
 
   /// Calls a method. The whole session ends if the answer takes longer than `limit`.
-  func call(_ method: RPCMethod, _ body: [UInt8], within limit: Interval?, then done: @escaping ReplyHandler) {
+  func call(
+    _ method: RPCMethod, _ body: [UInt8], within limit: Interval?, forEachPart partHandler: PartHandler? = nil,
+    then done: @escaping ReplyHandler
+  ) {
     if let failure { return done(.failure(failure)) }
     var request: [UInt8] = []
     RPCRequestHeader.encode(method: method.name, sequence: 1, into: &request)
@@ -47,7 +53,7 @@ final class FleetSession: BenchConnection {
       isAnswered = true
       done(result)
     }
-    unsent.append((request + body, handler))
+    unsent.append((request + body, handler, partHandler))
     flush()
     guard let limit else { return }
     loop.timeout(limit) { [self] in
@@ -118,7 +124,11 @@ final class FleetSession: BenchConnection {
       // The header of a request has the same fields, except for the error.
       let header = try RPCResponseHeader(&reader)
       let body = try reader.skip().copy()
-      stream.buffer = []
+      stream.buffer = header.isPart ? Array(message[reader.offset...]) : []
+      if header.isPart {
+        stream.partHandler?(body)
+        return stream.buffer.isEmpty ? () : try read(stream)
+      }
       if stream.isInbound {
         var answer: [UInt8] = []
         RPCResponseHeader.encode(method: Array(message[header.method]), sequence: header.sequence, into: &answer)
@@ -159,6 +169,7 @@ final class FleetSession: BenchConnection {
     while !unsent.isEmpty, let stream = idle.popLast() ?? openStream() {
       let call = unsent.removeFirst()
       stream.handler = call.handler
+      stream.partHandler = call.partHandler
       write(call.request, to: stream)
     }
     if !output.isEmpty { loop.send(output, over: id) }

@@ -10,7 +10,7 @@ struct LoadPlan {
   let duration: Interval
   /// The limit on the 99th percentile of each operation.
   let limit: Interval
-  /// The same for the time until all clients have a change, which includes their pause between queries.
+  /// The same for the time until all clients have a change, which includes the pause between two replies.
   let changeLimit: Interval
   let followersMax: Int
   let gapLimit: Interval

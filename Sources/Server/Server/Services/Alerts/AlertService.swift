@@ -62,7 +62,7 @@ struct AlertService: Service {
     guard region != nil, !isScanning, let scan = HealthScan(core) else { return }
     isScanning = true
     core.offLoop("alerts", in: .bulk) {
-      scan.report().diagnostics.map { Alert($0) }
+      scan.diagnostics().map { Alert($0) }
     } then: { [generation] server, problems, _ in
       server.alerts.healthScanFinished(problems, generation: generation, &server.core)
     }

@@ -7,11 +7,11 @@ import Synchronization
 import Wire
 import Workload
 
-/// Caches the findings of the last metrics scrape for each job and node, so that the next scrape scans only those that
-/// a write or the passing of time may have changed. Only kinds and severities are cached, because the text of a
+/// Caches the findings of the last `HealthScan` for each job and node, so that the next one scans only those that a
+/// write or the passing of time may have changed. Only kinds and severities are cached, because the text of a
 /// diagnostic depends on further records.
 struct HealthCache: Sendable {
-  /// Carries the cache from one scrape to the next, on whichever threads they run.
+  /// Carries the cache from one scan to the next, on whichever threads they run.
   final class Shared: Sendable {
     let cache = Mutex(HealthCache())
   }
@@ -48,6 +48,8 @@ struct HealthCache: Sendable {
   private(set) var jobs: [JobEntry] = []
   /// In the order of their IDs.
   private var nodes: [NodeEntry] = []
+
+  var hasNodeProblems: Bool { nodes.contains { $0.symptoms.hasProblem } }
 
   /// Returns how many jobs had to be scanned. O(jobs + nodes + the records of those jobs).
   @discardableResult

@@ -5,10 +5,11 @@ import JobRules
 import Metrics
 import Region
 import State
+import Synchronization
 import Workload
 
-/// A copy of the data from which the region's diagnostics are computed, for notifications and metrics. The scan takes
-/// up to O(records), and runs off the event loop.
+/// A copy of the data from which the region's diagnostics are computed, for notifications, the timeline and metrics. It
+/// runs off the event loop, and reads only the records that have changed since the last scan, or that have a problem.
 final class HealthScan: Sendable {
   private let state: StateStore
   private let zones: TimeZones
@@ -17,6 +18,7 @@ final class HealthScan: Sendable {
   private let raftCluster: String?
   private let servers: [ServerEntry]
   private let backups: [Overview.Backup]
+  private let shared: HealthCache.Shared
 
   /// Nil unless this server leads and holds all records. Missing records would make problems look resolved.
   init?(_ core: ServerCore) {
@@ -28,12 +30,38 @@ final class HealthScan: Sendable {
     raftCluster = core.region.raft.cluster
     servers = core.region.directory.local.filter { !$0.expiries.isEmpty && $0.status != .left }
     backups = core.backupReports.overview(alive: core.region.directory.localAlive, at: core.now)
+    shared = core.replica.health
   }
 
-  func report() -> HealthReport {
-    var scan = scanOfServers(with: IngressObservations(in: state, at: now))
-    scan.addRecords(of: state, zones: zones, at: now)
-    return scan.healthReport(cluster, backups: backups, volumes: storageDiagnostics)
+  func diagnostics() -> [Diagnostic] {
+    let cache: HealthCache = updatedCache()
+    let troubled: Set<JobKey> = Set(cache.jobs.lazy.filter { !$0.problems.isEmpty }.map(\.key))
+    guard !troubled.isEmpty || cache.hasNodeProblems else { return diagnosticsWithoutJobs(cache) }
+    // The text of a problem may name any node, and what runs there.
+    var scan: DiagnosticScan = scanOfServers(with: IngressObservations(in: state, at: now))
+    scan.addRecords(of: state, zones: zones, at: now) {
+      troubled.contains($0.key) || $0.parentKey.map(troubled.contains) == true
+    }
+    return scan.healthReport(cluster, backups: backups, volumes: storageDiagnostics).diagnostics
+  }
+
+  private func updatedCache() -> HealthCache {
+    var cache: HealthCache = shared.cache.withLock { $0 }
+    cache.update(from: state, zones: zones, at: now)
+    shared.cache.withLock { [cache] in $0 = cache }
+    return cache
+  }
+
+  /// Those about nodes have the right kinds, but may lack details.
+  private func diagnosticsWithoutJobs(_ cache: HealthCache) -> [Diagnostic] {
+    let ingress = IngressObservations(in: state, at: now)
+    var scan = scanOfServers(with: ingress)
+    // Services matter only when the job that obtains the ingress's TLS certificates is not working.
+    if ingress?.isIssuerWorking == false {
+      for service in state.services { scan.add(service) }
+    }
+    cache.addNodes(of: state, to: &scan)
+    return scan.healthReport(cluster, backups: backups, volumes: storageDiagnostics).diagnostics
   }
 
   private var storageDiagnostics: [Diagnostic] {
@@ -45,18 +73,9 @@ final class HealthScan: Sendable {
 
   /// Adds the health metrics. Anybody can read them without a token, so they hold only kinds, IDs and counts, and never
   /// the text of a diagnostic.
-  func measure(into metrics: inout Metrics, updating cache: inout HealthCache) {
-    cache.update(from: state, zones: zones, at: now)
-    let ingress = IngressObservations(in: state, at: now)
-    var scan = scanOfServers(with: ingress)
-    // Services matter only when the job that obtains the ingress's TLS certificates is not working.
-    if ingress?.isIssuerWorking == false {
-      for service in state.services { scan.add(service) }
-    }
-    cache.addNodes(of: state, to: &scan)
-    let problems =
-      scan.healthReport(cluster, backups: backups, volumes: storageDiagnostics).diagnostics.map(\.labels)
-      + cache.jobs.flatMap(\.problems)
+  func measure(into metrics: inout Metrics) {
+    let cache: HealthCache = updatedCache()
+    let problems = diagnosticsWithoutJobs(cache).map(\.labels) + cache.jobs.flatMap(\.problems)
     for severity in [Diagnostic.Severity.error, .warning, .notice] {
       let label = (key: "severity", value: severity.rawValue)
       metrics.gauge("nomad.health.problems", problems.count { $0.contains { $0 == label } }, [label])

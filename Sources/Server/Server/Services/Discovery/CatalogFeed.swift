@@ -5,10 +5,10 @@ import State
 import Wire
 import Workload
 
-/// Keeps `Replica.catalog` up to date from the first query of a client on, and sends each change to the clients that
-/// wait for one (docs/internals/catalog-feed.md). A client's next query acknowledges a reply, so nothing is queued for
-/// a slow one.
+/// Keeps `Replica.catalog` up to date from the first query of a client on, and answers the queries about it
+/// (docs/internals/catalog-feed.md).
 struct CatalogFeed: Service {
+  var subscribers: CatalogSubscribers = CatalogSubscribers()
   /// The changes since the state from which a worker thread is making a projection; nil unless one is.
   private var missed: [CatalogChange]?
   private var rebalancingAllowedAt = Instant.start
@@ -59,7 +59,7 @@ struct CatalogFeed: Service {
   static func read(_ request: borrowing AuthorizedRequest, _ core: ServerCore) throws -> PreparedRead? {
     let query: CatalogChangesQuery = try request.decoded()
     guard let position = query.position else { return nil }
-    try requireNode(request.from)
+    guard request.from.mayReadCatalog else { throw RequestError.denied }
     guard query.checksums.isEmpty || query.checksums.count == CatalogShard.count else {
       throw RequestError.invalid("the catalog has \(CatalogShard.count) shards, not \(query.checksums.count)")
     }
@@ -72,13 +72,12 @@ struct CatalogFeed: Service {
     read.topic = .catalogFeed
     read.index = core.replica.state.lastIndex
     read.blocks = position == store.position && request.options.minQueryIndex > 0
+    if query.subscribes, request.options.minQueryIndex > 0, store.knows(position) { read.subscription = position }
     return read
   }
 
   private static func changes(for query: CatalogChangesQuery, in store: CatalogStore) -> PreparedRead {
-    var reply = CatalogChanges()
-    reply.isSupported = true
-    reply.supportsEdits = true
+    var reply = CatalogChanges(edits: [])
     var shards: [CatalogStore.Shard] = []
     if let edits = query.position.flatMap(store.edits) {
       reply.edits = edits
@@ -92,14 +91,16 @@ struct CatalogFeed: Service {
       return EncodedFields(of: reply)
     }
   }
+}
 
+extension Caller {
   /// The catalog covers all namespaces and names all nodes, which is more than the permission to list services grants.
-  private static func requireNode(_ caller: Caller) throws(RequestError) {
-    switch caller.identity {
-    case .unchecked, .node(_, isSigned: true): break
+  var mayReadCatalog: Bool {
+    switch identity {
+    case .unchecked, .node(_, isSigned: true): true
     // The first nodes of a cluster have only their secrets for a minute, because there was no key to sign with.
-    case .node where caller.certificate != .other: break
-    case .anonymous, .token, .workload, .node, .introduction: throw .denied
+    case .node: certificate != .other
+    case .anonymous, .token, .workload, .introduction: false
     }
   }
 }

@@ -98,6 +98,8 @@ struct CatalogStore: Sendable {
     return history.lastIndex { $0.position == known }.map { start in history[start...].map(\.edit) }
   }
 
+  func knows(_ known: UInt64) -> Bool { known == position || history.lastIndex { $0.position == known } != nil }
+
   /// As many of the shards that differ from a client's as go into one reply. Precondition: a checksum for each shard.
   func shards(differingFrom checksums: [UInt64]) -> (shards: [Shard], hasMore: Bool) {
     let changed = shards.indices.filter { number in shards[number].checksum != checksums[number] }

@@ -20,6 +20,9 @@ struct ImageHolders {
   /// The ready nodes that can run pushed images.
   var nodes: [NodeID: Holder] = [:]
 
+  /// For each unfinished push, the nodes that are receiving it. The first gets the upload.
+  var uploads: [ImageReference: [NodeID]] = [:]
+
   static let copiesWanted = 2
 
   var isSurveyed: Bool { nodes.values.allSatisfy { $0.files != nil } }
@@ -39,19 +42,24 @@ struct ImageHolders {
     return architectures
   }
 
-  /// The nodes, beginning with those that have most of the image.
-  func ranked(for image: PushedImage, at now: Instant) -> [NodeID] {
+  /// The nodes, beginning with those that are receiving the image, or have most of it. The node whose agent has got a
+  /// push from its own host is `near`. It comes first unless it would have to fetch more than the upload that it spares.
+  func ranked(for image: PushedImage, near: NodeID? = nil, at now: Instant) -> [NodeID] {
     let blobs = Array(zip(image.files, image.blobs))
-    let ranks = nodes.map { id, node -> (Int, Int, Int, NodeID) in
+    let receiving: [NodeID] = uploads[image.reference] ?? []
+    let ranks = nodes.map { id, node -> (Int, Int, Int, Int, NodeID) in
       let missing = blobs.reduce(0) { $0 + (node.files?.contains($1.0) == true ? 0 : $1.1.size) }
-      return (node.avoidedUntil > now ? 1 : 0, missing, node.files?.count ?? 0, id)
+      return (
+        node.avoidedUntil > now ? 1 : 0, receiving.firstIndex(of: id) ?? .max, id == near ? missing / 2 : missing,
+        node.files?.count ?? 0, id
+      )
     }
-    return ranks.sorted(by: <).map(\.3)
+    return ranks.sorted(by: <).map(\.4)
   }
 
   /// The part of `ranked` that may get a copy.
-  func receivers(for image: PushedImage, at now: Instant) -> [NodeID] {
-    ranked(for: image, at: now).filter { nodes[$0]?.isEligible == true }
+  func receivers(for image: PushedImage, near: NodeID? = nil, at now: Instant) -> [NodeID] {
+    ranked(for: image, near: near, at: now).filter { nodes[$0]?.isEligible == true }
   }
 
   /// For each image, how many nodes have its rarest blob.

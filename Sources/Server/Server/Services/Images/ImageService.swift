@@ -47,7 +47,8 @@ struct ImageService: Service {
     image.pushTime = stored?.pushTime
     image.uploadTime = query.now
     roundDue = roundDue ?? core.now.instant
-    let candidates = holders.receivers(for: image, at: core.now.instant).prefix(Self.candidatesMax)
+    let near: NodeID? = try? NodeID(request.body.text(at: PushedImage.nearNodeField))
+    let candidates = holders.receivers(for: image, near: near, at: core.now.instant).prefix(Self.candidatesMax)
     let next = ProposalAnswer.then { [image] server, entry, effects in
       server.images.place(image, on: candidates, ImageProgress(), for: entry.caller, &server.core, &effects)
     }
@@ -97,6 +98,7 @@ struct ImageService: Service {
     _ core: inout ServerCore, _ effects: inout Effects
   ) {
     guard outcome.holders.count < ImageHolders.copiesWanted, let node = candidates.first else {
+      holders.uploads[image.reference] = nil
       do { try commit(image, outcome, for: caller, &core, &effects) } catch {
         core.fail(caller, RequestError(error).text, &effects)
       }
@@ -108,7 +110,8 @@ struct ImageService: Service {
       if progress.isBusy || (outcome.holders.isEmpty && !progress.missing.isEmpty) {
         outcome.isBusy = progress.isBusy
         outcome.missing = progress.missing
-        outcome.holders = ["\(node)"]
+        outcome.holders = [progress.ticket.isEmpty ? "\(node)" : "\(node)/\(progress.ticket)"]
+        if !progress.isBusy { server.images.beginUpload(of: image, to: candidates, &server.core, &effects) }
         return server.core.respond(caller, &effects, with: outcome)
       }
       if progress.missing.isEmpty, progress.failure.isEmpty {
@@ -118,6 +121,14 @@ struct ImageService: Service {
       }
       server.images.place(image, on: candidates.dropFirst(), outcome, for: caller, &server.core, &effects)
     }
+  }
+
+  /// Has the second candidate fetch the chunks while the first receives them. The end of the push asks both again.
+  private mutating func beginUpload(
+    of image: PushedImage, to candidates: ArraySlice<NodeID>, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    holders.uploads[image.reference] = Array(candidates.prefix(ImageHolders.copiesWanted))
+    if let second: NodeID = candidates.dropFirst().first { hold(image, on: second, &core, &effects) { _, _, _ in } }
   }
 
   /// Makes the name mean this build.
@@ -169,7 +180,8 @@ struct ImageService: Service {
       reply.holders = sources(of: image, core).map(\.description)
       return core.respond(request.caller, &effects, with: reply)
     }
-    send(order, to: try NodeID(asked.holder), &core, &effects) { [caller = request.caller] server, progress, effects in
+    let node: NodeID = try NodeID(asked.destination.node)
+    send(order, to: node, &core, &effects) { [caller = request.caller] server, progress, effects in
       Self.answer(caller, progress, &server.core, &effects)
     }
   }
@@ -184,8 +196,8 @@ struct ImageService: Service {
   private static func answer(
     _ caller: CallerID, _ progress: ImageProgress, _ core: inout ServerCore, _ effects: inout Effects
   ) {
-    if progress.failure.isEmpty { return core.respond(caller, &effects, with: progress) }
-    core.fail(caller, RPCErrorText.coded(progress.isDamaged ? 400 : 503, progress.failure), &effects)
+    guard let error: String = progress.errorText else { return core.respond(caller, &effects, with: progress) }
+    core.fail(caller, error, &effects)
   }
 
   // MARK: Listing and deleting
@@ -236,6 +248,8 @@ struct ImageService: Service {
     roundDue = now.instant + Self.roundInterval
     let catalog = readCatalog(core)
     holders.refresh(from: state)
+    let unfinished: Set<ImageReference> = Set(catalog.images.filter { $0.uploadTime != nil }.map(\.reference))
+    holders.uploads = holders.uploads.filter { unfinished.contains($0.key) }
     let scarce = zip(catalog.images, holders.copies(of: catalog.images)).filter { image, copies in
       image.pushTime != nil && (1..<ImageHolders.copiesWanted).contains(copies)
     }

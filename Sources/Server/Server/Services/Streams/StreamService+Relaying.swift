@@ -95,7 +95,8 @@ extension StreamService {
       } else if let task = self.task(ofNext: handle) {
         nextEnded(task, &core, &effects)
       }
-    case .request, .requestAbandoned, .response, .sessionStarted, .sessionEnded, .raftConnection, .joinConnection:
+    case .request, .requestAbandoned, .response, .responsePart, .sessionStarted, .sessionEnded, .raftConnection,
+      .joinConnection:
       break
     }
   }

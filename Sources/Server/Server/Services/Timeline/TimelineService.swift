@@ -39,7 +39,7 @@ struct TimelineService: Service {
   /// Changes are gathered for this long, and then scanned and written together.
   private static let batchDelay = Interval.seconds(1)
   private static let checkIntervalMin = Interval.seconds(5)
-  /// A search for problems reads every record, so it is rarer in a large region.
+  /// While there is a problem, a search passes all nodes and allocations, so it is rarer in a large region.
   private static let checkPausePerRecord = Interval.microseconds(100)
   private static let queueMax = 256
   /// The most calls for last words after one scan.
@@ -180,7 +180,7 @@ struct TimelineService: Service {
     core.offLoop("problems", in: .bulk) {
       [now = core.now.wall, state = core.replica.state] () -> (ProblemTracker, [TimelineEntry]) in
       var problems = problems
-      let entries = problems.observe(scan.report().diagnostics, at: now) { id in
+      let entries = problems.observe(scan.diagnostics(), at: now) { id in
         (try? NodeID(id)).map { state.node($0) != nil } ?? true
       }
       return (problems, entries)
