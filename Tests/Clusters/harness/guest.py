@@ -43,6 +43,9 @@ class Guest(Host):
         self.number = Host.count
         if not os.path.exists("/run/netns"):
             sandbox.add_machine("unused", "10.0.0.253")
+        if not os.path.exists("/lib/modules"):
+            sandbox.shell(f"""mkdir -p {sandbox.HOME}/lib/modules
+                mount -t overlay -o lowerdir={sandbox.HOME}/lib:/usr/lib modules /usr/lib""")
         sandbox.shell(f"""mkdir -p {sandbox.HOME}/shared {folder}/etc/nomadd.d
             cd /etc && cp -a {ETC} {folder}/etc && cd {folder}
             touch etc/hosts etc/resolv.conf && tr -d - </proc/sys/kernel/random/uuid >etc/machine-id

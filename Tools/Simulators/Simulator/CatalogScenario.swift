@@ -126,7 +126,7 @@ public final class CatalogScenario: Scenario {
     case .clientIsSlow:
       // These changes are more than the window of its subscription holds.
       simulation.freeze(simulation.draw(from: clients), for: .seconds(15))
-      for _ in 0..<5 { change(paddingBytes: 30_000) }
+      for _ in 0..<8 { change(paddingBytes: 16_000) }
       simulation.run(until: simulation.lastThaw)
     case .restore:
       // The checker's history ends here.
