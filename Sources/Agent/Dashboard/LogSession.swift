@@ -48,9 +48,10 @@ struct LoggedTask: Hashable, Sendable {
     var names: Set<String> = []
     for allocation in all {
       let isNewest = names.insert(allocation.name).inserted
+      let isRun: Bool = !allocation.name.hasPrefix(request.job + ".")
       // An allocation that has failed or is done stays current until it is replaced or stopped.
       let isCurrent =
-        !allocation.clientStatus.hasEnded || (allocation.isDone && isNewest)
+        !allocation.clientStatus.hasEnded || ((allocation.isDone || isRun) && isNewest)
         || (allocation.clientStatus == .failed && allocation.nextAllocation == nil && allocation.desiredStatus == .run)
       for (name, state) in allocation.taskStates() where !state.startedAt.isZero {
         guard request.task.isEmpty || name == request.task else { continue }
@@ -135,7 +136,9 @@ final class LogSession: DashboardSession {
       var blocking = options
       // This timeout bounds how long a revoked token keeps receiving logs if the job does not change.
       blocking.maxQueryTime = max(.seconds(5), queryInterval * 4)
-      query = outbox.call(.jobAllocations, JobRequest(id: request.job).packed(with: blocking), for: owner)
+      var job: JobQuery = JobQuery(request.job)
+      job.includesRuns = true
+      query = outbox.call(.jobAllocations, job.packed(with: blocking), for: owner)
     }
     if let message = pendingSources, !isPaused {
       outbox.send(message, to: viewer)
@@ -289,13 +292,6 @@ final class LogSession: DashboardSession {
 }
 
 extension LogSession {
-  /// The request of `Job.Allocations`.
-  private struct JobRequest: Record {
-    var id = ""
-
-    mutating func declare(_ field: inout Fields) { field("JobID", &id) }
-  }
-
   private struct SourcesMessage: Record, Equatable {
     struct Entry: Record, Equatable {
       var number: UInt64 = 0

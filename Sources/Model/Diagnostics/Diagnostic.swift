@@ -46,6 +46,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case templateIncomplete = "template-incomplete"
     case instancesUnknown = "instances-unknown"
     case outOfMemory = "out-of-memory"
+    case siteDown = "site-down"
     case volumeChanged = "volume-changed"
     case unkeptFolder = "unkept-folder"
     case volumeHeld = "volume-held"
@@ -60,6 +61,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case repositoryShared = "repository-shared"
     case recordUnreadable = "record-unreadable"
     case runsFailed = "runs-failed"
+    case runsMissed = "runs-missed"
     case runsBlocked = "runs-blocked"
     case runOverdue = "run-overdue"
     case deploymentFailed = "deployment-failed"
@@ -156,6 +158,10 @@ public struct Diagnostic: Record, Hashable, Sendable {
   var needsOperator = false
   /// The subcommand that releases the job again, and its options, quoted for a shell. This is not sent.
   var releaseWords = ["job run"]
+  /// The IDs of the volumes that the job lacks because their host is down, and a host that could take them. These are
+  /// not sent.
+  var strandedVolumes: [String] = []
+  var liveHost: String = ""
 
   /// Identifies the problem, and stays the same for as long as the problem lasts.
   public var key: String {

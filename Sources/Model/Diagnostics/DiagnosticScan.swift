@@ -178,7 +178,7 @@ public struct DiagnosticScan {
     diagnostics += NodeObservations.diagnostics(on: nodesByName, merging: false).map(proxyHosts.annotating)
     diagnostics += jobDiagnostics(on: topLevel, directory)
     diagnostics += ingress?.diagnostics ?? []
-    return HealthReport(diagnostics + volumes, jobs: topLevel)
+    return HealthReport((diagnostics + volumes).foldingLostVolumes, jobs: topLevel)
   }
 
   /// An alternative to `finish` that returns one report per job. A child job's report is empty, because its parent's
@@ -236,7 +236,7 @@ public struct DiagnosticScan {
     let all = jobs.values.sorted { $0.job.key < $1.job.key }
     let topLevel = all.filter { observed in
       guard let parent = jobs[JobKey(namespace: observed.job.key.namespace, id: observed.job.parentID)],
-        parent.job.isParent, !observed.job.isParent
+        parent.job.isParent || observed.job.scheduledGroup != nil, !observed.job.isParent
       else { return true }
       parent.children.append(observed)
       return false

@@ -32,9 +32,11 @@ struct JobDiagnostics {
       [memoryKill(in: $0), changedVolume(of: $0), unkeptFolder(of: $0), incompleteTemplate(in: $0)]
     }
     causes += (warnings + [deployments.waitingDiagnostic(isExplained: !causes.isEmpty)]).compactMap { $0 }
-    guard !causes.isEmpty else { return [] }
-    let emptyGroups = job.details?.job.groups.filter { $0.count == 0 }.map { $0.name } ?? []
-    return causes.map { naming(emptyGroups: emptyGroups, in: $0) }
+    let ofRuns: [Diagnostic] = ScheduleDiagnostics.all(of: observed, nodes: nodes)
+    guard !causes.isEmpty else { return ofRuns }
+    let emptyGroups = job.details?.job.groups.filter { $0.count == 0 && $0.schedule == nil }.map { $0.name } ?? []
+    let told: [Diagnostic] = SiteOutage(observed: observed, nodes: nodes).telling(causes)
+    return told.map { naming(emptyGroups: emptyGroups, in: $0) } + ofRuns
   }
 
   /// A count of zero is no problem by itself, but the failing instances may depend on that group.

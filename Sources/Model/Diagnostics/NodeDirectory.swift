@@ -18,6 +18,11 @@ final class NodeDirectory {
     (cpu, nodes.map(\.row.total.memoryMB).max() ?? 0)
   }
 
+  /// Of the nodes that take work, the one with the most free memory.
+  private(set) lazy var emptiest: NodeObservations? = nodes.filter(\.isSchedulable).max {
+    $0.row.total.memoryMB &- $0.row.reserved.memoryMB < $1.row.total.memoryMB &- $1.row.reserved.memoryMB
+  }
+
   private(set) lazy var networkCauses = NetworkObservations(nodes.map(\.node)).causes
 
   /// `positions` maps node IDs to indexes into `nodes`.

@@ -14,6 +14,8 @@ public struct JobOutline: Record, Sendable {
     let schedule: PeriodicSchedule?
     let versions: [Job]
     let source: JobSource?
+    /// For each group with a schedule that is in force: that schedule, and since when it is.
+    var schedules: [(group: String, times: PeriodicSchedule, start: WallTime)] = []
 
     /// The earlier version to go back to. The version before a rolling restart has the same specification, so
     /// reverting to it would fix nothing.
@@ -62,7 +64,14 @@ public struct JobOutline: Record, Sendable {
       active = schedule
     }
     details = Details(job: job, nextLaunch: next, schedule: active, versions: versions, source: source)
+    details?.schedules = (isStopped ? [] : job.schedules).compactMap { schedule in
+      PeriodicSchedule(expression: schedule.expression, zone: schedule.zone, zones: zones)
+        .map { (schedule.group, $0, job.start(of: schedule, versions: versions)) }
+    }
   }
+
+  /// The group of the parent whose run this job is.
+  var scheduledGroup: String? { details?.job.scheduledGroup }
 
   var isParent: Bool { isPeriodic || isParameterized }
   var prohibitsOverlap: Bool { details?.job.periodic?.prohibitsOverlap == true }

@@ -9,6 +9,8 @@ extension Overview {
     public var count = 0, missing = 0
     /// The oldest of their last backups, in Unix milliseconds; 0 for none.
     public var at: Int64 = 0
+    /// The last backup of the servers' state to the repository, likewise.
+    public var stateAt: Int64 = 0
 
     public init() {}
 
@@ -16,6 +18,7 @@ extension Overview {
       field("Count", &count)
       field("Missing", &missing)
       field("At", &at)
+      field("StateAt", &stateAt, .sparse)
     }
   }
 
@@ -23,6 +26,9 @@ extension Overview {
   public mutating func add(_ observed: VolumeBackupObservations) {
     volumeBackups = observed.summary
     for diagnostic in observed.diagnostics.prefix(Self.diagnosticsMax) { insert(diagnostic) }
+    let count: Int = diagnostics.count
+    diagnostics = diagnostics.foldingLostVolumes
+    totals.diagnostics -= count - diagnostics.count
   }
 }
 
@@ -55,6 +61,7 @@ public struct VolumeBackupObservations: Sendable {
     if !isReadOnly { addIncidents(of: history, at: now) }
     guard history.kind != .deleted else { return }
     let last = history.snapshots.first
+    if history.kind == .state { summary.stateAt = last?.time.unixMilliseconds ?? 0 }
     if history.kind != .state, !history.isExcluded {
       summary.count += 1
       if let time = last?.time.unixMilliseconds {

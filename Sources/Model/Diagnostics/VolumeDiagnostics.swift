@@ -116,6 +116,8 @@ extension JobDiagnostics {
     let state = suggestReactivation(node, in: &diagnostic)
     diagnostic.cause = "Its volume \(volume) is on \(node.row.name), which \(state)."
     if node.row.status != Node.ready, let id = node.node.volumeIDs[volume] {
+      let requests = Array(observed.job.details?.job.specification.group(diagnostic.group)?.volumes.values ?? [])
+      diagnostic.strandedVolumes = [id] + requests.compactMap { node.node.volumeIDs[$0.source] }
       let restore = diagnostic.command("volume restore -node HOST", id.shortID)
       diagnostic.remedy +=
         " If it is lost and the volume has a backup, switch it off and run '\(restore)'. A new volume would be empty."

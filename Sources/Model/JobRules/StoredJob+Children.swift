@@ -43,6 +43,21 @@ extension StoredJob {
     return child
   }
 
+  /// The run of a group with a schedule. It keeps the job's other settings.
+  public func run(of group: String, at unixSeconds: Int64, now: WallTime) -> JobDefinition {
+    var child: JobDefinition = child(named: "\(group)/periodic-\(unixSeconds)", now: now)
+    child.typeName = "batch"
+    child.tree["Release"] = nil
+    child.groups = job.groups.filter { $0.name == group }.map { original in
+      var group: JobGroup = original
+      group.count = 1
+      group.update = nil
+      group.migrate = nil
+      return group
+    }
+    return child
+  }
+
   /// The child of a parameterized job for a dispatch request.
   public func dispatched(
     _ request: DispatchRequest, now: WallTime, using random: inout RandomSource

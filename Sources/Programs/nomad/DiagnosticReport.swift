@@ -12,7 +12,7 @@ enum DiagnosticReport {
     if omitted > 0 { call.console.print("... and \(omitted) more\n") }
     for note in overview.notes { call.console.print("Note on \(note.withoutControls())\n") }
     printVersions(of: overview, call.console)
-    printLastBackup(of: overview.backups, at: now, call.console)
+    printLastBackup(ofState: overview, at: now, call.console)
     printLastBackup(of: overview.volumeBackups, at: now, call.console)
     if overview.cluster.state == "ready" { return true }
     let jobs = overview.jobs.map { job in
@@ -66,11 +66,13 @@ enum DiagnosticReport {
     console.print("Versions: \(parts.joined(separator: "; ").withoutControls())\n")
   }
 
-  private static func printLastBackup(of backups: [BackupView], at now: Int64, _ console: Console) {
-    func time(_ backup: BackupView) -> Int64 { backup.at }
-    guard let last = backups.max(by: { time($0) < time($1) }), time(last) > 0 else { return }
-    let age = GoDuration.text(.seconds(max(0, max(0, now) - time(last)) / 1000))
-    console.print("Last backup of the state: \(age) ago, on \(last.server.withoutControls())\n")
+  private static func printLastBackup(ofState overview: OverviewView, at now: Int64, _ console: Console) {
+    let copies: [(at: Int64, place: String)] =
+      overview.backups.map { ($0.at, "on " + $0.server.withoutControls()) }
+      + [(overview.volumeBackups.json["StateAt"]?.integer ?? 0, "in the repository")]
+    guard let last = copies.max(by: { $0.at < $1.at }), last.at > 0 else { return }
+    let age = GoDuration.text(.seconds(max(0, max(0, now) - last.at) / 1000))
+    console.print("Last backup of the state: \(age) ago, \(last.place)\n")
   }
 
   private static func printLastBackup(of volumes: VolumeBackupSummaryView, at now: Int64, _ console: Console) {

@@ -86,6 +86,9 @@ enum TimelineCommand {
     let entries = timeline.entries.filter {
       $0.subject == call.arguments.first || ($0.subject.replacing("/", with: ".") + ".").hasPrefix(group)
     }
+    if let job: String = call.arguments.first, timeline.entries.isEmpty, isUnknown(job, client) {
+      return call.fail("There is no job \(job.goQuoted), and nothing is recorded about one. 'nomad status' lists them.")
+    }
     if call.wantsJSONOrTemplate {
       var object = timeline.json.object ?? JSONObject()
       object["Entries"] = entries.json
@@ -101,6 +104,14 @@ enum TimelineCommand {
       call.console.error("Note: \(stretch)\(omission.text.withoutControls())")
     }
     return 0
+  }
+
+  /// A misspelt name must not look like a quiet night. If in doubt, the name counts as known.
+  private static func isUnknown(_ job: String, _ client: APIClient) -> Bool {
+    guard client.namespace != "*", (try? client.sendUnchecked("GET", "/v1/job/" + job.percentEncoded()))?.status == 404
+    else { return false }
+    let query: [Parameter] = [("job", job), ("since", "0"), ("limit", "1")]
+    return (try? client.get("/v1/timeline", query, as: TimelineView.self))?.entries.isEmpty == true
   }
 
   private static func time(_ milliseconds: Int64) -> String { localTime(Int(milliseconds / 1000)) }

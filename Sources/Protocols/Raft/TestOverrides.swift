@@ -69,6 +69,8 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   case catalogChangeLost
   /// A subscriber to the catalog goes on receiving after its token has been revoked.
   case subscriberUnreviewed
+  /// A new leader does not know which times of a group's schedule have had their runs.
+  case runsForgotten
 
   // Bugs in finding the other servers.
 
@@ -162,7 +164,7 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   /// The bugs found by the simulation of whole agents; the others are found with Raft alone.
   package static let ofAgents: [PlantedBug] = [
     .snapshotClaimsMore, .barrierRefused, .replacedServerFlaps, .heartbeatTimersGrow, .clustersMix,
-    .addressesCountAsMachines, .detourForgotten, .catalogChangeLost, .subscriberUnreviewed,
+    .addressesCountAsMachines, .detourForgotten, .catalogChangeLost, .subscriberUnreviewed, .runsForgotten,
   ]
   package static let ofConsensus = allCases.filter {
     !(ofAgents + ofAccidents + ofTasks + ofData + ofReleases).contains($0)

@@ -18,6 +18,8 @@ public enum ServerFeature: Sendable {
   case releaseRecords
   /// It stores the decisions about mirrored volumes, and as the leader it makes them.
   case mirrors
+  /// It records the launches of a `GroupSchedule`, and as the leader it makes them.
+  case schedules
 
   /// The oldest `RegionMachine.protocolVersion` that is released and has it. nomadd 0.2.0 has 7, and Nomad counts as 0.
   fileprivate var firstVersion: Int {
@@ -25,7 +27,7 @@ public enum ServerFeature: Sendable {
     case .signedIdentities, .alerts, .orderedGroups, .preparedReleases, .reboots: 7
     case .scalingHistory: 8
     case .releaseRecords: 9
-    case .mirrors: 10
+    case .mirrors, .schedules: 10
     }
   }
 }

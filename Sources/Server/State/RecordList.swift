@@ -25,6 +25,13 @@ public struct RecordList<Record: Hashable & Sendable>: RandomAccessCollection, S
     self.box = box
   }
 
+  /// The records of both, these first.
+  public static func + (first: Self, second: Self) -> Self {
+    Self(count: first.endIndex + second.endIndex) {
+      $0 < first.endIndex ? first.box($0) : second.box($0 - first.endIndex)
+    }
+  }
+
   @inlinable public var startIndex: Int { 0 }
 
   /// A copy of the record. Precondition: `position` is inside `indices`.

@@ -55,8 +55,8 @@ extension StateStore {
         PeriodicLaunch(key: job.key, time: GoTime(job.submitTime), createIndex: index, modifyIndex: index))
       indexes[TableIndexes.launches] = index
     }
-    guard let parent = job.parentKey, let last = job.key.id.split(separator: "/").last, last.hasPrefix("periodic-"),
-      let time = Int64(last.dropFirst("periodic-".count))
+    guard let parent = job.parentLaunchKey, let last = job.key.id.split(separator: "/").last,
+      last.hasPrefix("periodic-"), let time = Int64(last.dropFirst("periodic-".count))
     else { return }
     let old = work.launches[parent]
     work.launches.store(

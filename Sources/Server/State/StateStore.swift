@@ -243,7 +243,7 @@ public struct StateStore: Hashable, Sendable {
 
     func wake(_ watches: inout WatchTable) {
       for topic in topics { watches.wake(topic) }
-      watches.recordChanges(records, catalog, events)
+      watches.recordChanges(records, catalog)
     }
   }
 }

@@ -53,7 +53,6 @@ public struct WatchTable: Sendable {
   private var catalogChanges: [CatalogChange] = []
   /// Nil until the first `takeTimelineChanges`.
   private var timelineChanges: [RecordChange]?
-  private var purged: [Job] = []
   /// The recent events, for subscribers of the event stream.
   public var eventBuffer = EventBuffer()
 
@@ -91,24 +90,17 @@ public struct WatchTable: Sendable {
   /// Starts or stops tracking changes.
   public mutating func trackChanges(_ isWanted: Bool) { changes = isWanted ? [] : nil }
 
-  mutating func recordChanges(_ records: [RecordChange], _ catalog: [CatalogChange], _ events: [StateEvent]) {
+  mutating func recordChanges(_ records: [RecordChange], _ catalog: [CatalogChange]) {
     changes?.append(contentsOf: records)
     if isCatalogFollowed { catalogChanges += catalog }
-    guard timelineChanges != nil else { return }
     timelineChanges?.append(contentsOf: records)
-    for case .job(let job, true) in events { purged.append(job) }
   }
 
   /// Whether `takeTimelineChanges` would return anything.
-  public var hasTimelineChanges: Bool { timelineChanges?.isEmpty == false || !purged.isEmpty }
+  public var hasTimelineChanges: Bool { timelineChanges?.isEmpty == false }
 
-  /// Removes and returns the changes and the purged jobs since the last call. The first call begins to track them.
-  public mutating func takeTimelineChanges() -> (records: [RecordChange], purged: [Job]) {
-    (exchange(&timelineChanges, with: []) ?? [], exchange(&purged, with: []))
-  }
-
-  /// Drops the purged jobs that `takeTimelineChanges` has not returned yet.
-  public mutating func forgetPurges() { purged = [] }
+  /// Removes and returns the changes since the last call. The first call begins to track them.
+  public mutating func takeTimelineChanges() -> [RecordChange] { exchange(&timelineChanges, with: []) ?? [] }
 
   /// Removes and returns the changes since the last call. Always empty unless they are tracked, as on the leader.
   public mutating func takeChanges() -> [RecordChange] {

@@ -128,6 +128,7 @@ struct WorkTables: Hashable, Sendable {
   mutating func removeJob(_ key: JobKey) -> Job? {
     guard let job = jobsByModifyIndex.remove(key, from: &jobs) else { return nil }
     removeScalingPolicies(of: key)
+    for schedule in job.schedules { launches.remove(job.launchKey(of: schedule.group)) }
     updateRevision(key)
     if let parent = job.parentKey { childrenOfJob.remove(key, from: parent) }
     return job

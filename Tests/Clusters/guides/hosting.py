@@ -65,7 +65,7 @@ BLOCKS = {name: pages.block(f"{page}.md", start) for page, starts in {
     "network": dict(game="services:", published="$ nomad deploy", port='port "game"'),
     "separation": dict(allow="services:", calls="$ nomad exec", closed='job "shop"',
                        customer="nomad namespace apply", ada="$ export NOMAD_NAMESPACE"),
-    "recipes": dict(reports='job "reports"', forced="$ nomad job run reports", crontab="30 6",
+    "recipes": dict(reports='job "reports"', forced="$ nomad job run reports",
                     registry="docker --config", worker="services:"),
 }.items() for name, start in starts.items()}
 BLOCKS["init"] = pages.blocks("hosting.md")[0]
@@ -283,10 +283,8 @@ def a_customer_deploys_into_her_namespace_only(site):
 
 
 @THEN.add
-def a_private_image_and_a_line_for_cron(site):
+def a_private_image(site):
     expect_in(site.host.run("nomad exec shop worker cat /origin"), "worker 1")
-    command = text("crontab").partition(" root ")[2]
-    expect_in(site.host.run(command), "clearsessions in shop")
 
 
 @LAST.add

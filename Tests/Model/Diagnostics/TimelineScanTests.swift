@@ -84,6 +84,19 @@ import Workload
     return entry
   }
 
+  @Test mutating func `a host that was down for minutes is no harmless reboot`() {
+    scene.allocation(.lost)
+    var node = scene.nodes[0]
+    for (message, age) in [(NodeEvent.heartbeatMissed, 310), (NodeEvent.rebooted, 10)] as [(String, Int64)] {
+      node.append(NodeEvent(message, at: Scene.ago(age)), at: UInt64(1000 - age))
+    }
+    scan.add(node) { [all = scene.allocations] in all }
+    var outage = problem("the site is down", from: 300, to: 5, on: "\(node.id)")
+    outage.severity = "error"
+    let found = read([outage, problem("slow", from: 20, to: 5, on: "\(node.id)", job: "mail")])
+    #expect(found == ["pi1 | was down for 5m0s, and was rebooted | Interrupted: mail.", "the site is down"])
+  }
+
   @Test mutating func `a planned reboot is one entry with its author, and hides nothing else`() {
     scene.allocation(.running)
     var node = scene.nodes[0]

@@ -31,6 +31,20 @@ import Testing
     #expect(next?.text == "2026-12-\(day)T00:00:00Z")
   }
 
+  /// As cron(8) of Debian 12 describes it for changes of less than three hours.
+  @Test(arguments: [
+    ("30 2 * * *", "2027-03-27T12:00:00Z", ["2027-03-28T03:00:00+02:00", "2027-03-29T02:30:00+02:00"]),
+    ("30 2 * * *", "2027-10-30T12:00:00Z", ["2027-10-31T02:30:00+02:00", "2027-11-01T02:30:00+01:00"]),
+    ("30 * * * *", "2027-10-31T00:00:00Z", ["2027-10-31T02:30:00+02:00", "2027-10-31T02:30:00+01:00"]),
+  ]) func `a service's time of day comes once when the clocks change`(cron: String, start: String, wanted: [String])
+    throws
+  {
+    let schedule = try #require(PeriodicSchedule(expression: cron, zone: "Europe/Berlin", zones: Self.zones))
+    let first = try #require(schedule.next(after: Self.moment(start)))
+    let second = schedule.next(after: WallTime(unixNanoseconds: first.unixSeconds * 1_000_000_000))
+    #expect([first.text, second?.text] == wanted)
+  }
+
   @Test func `cron expressions launch at the same times as in Nomad`() throws {
     let results = try Corpus.lines("cron.jsonl").map { entry in
       let specs = entry["cron"]?.array ?? [entry["cron"] ?? ""]

@@ -23,6 +23,8 @@ final class ComposeShop: CustomStringConvertible {
 
   /// A planted bug: the services wait only for the step to start.
   var awaitsOnlyStart = false
+  /// The `x-schedule` of a further service, `tick`; empty for none.
+  var schedule: String = ""
   /// By image.
   private(set) var flaws: [String: Flaw] = [:]
   /// The names of the host volumes that the releases so far have needed.
@@ -95,6 +97,7 @@ final class ComposeShop: CustomStringConvertible {
           \(awaitsStep)
           \(check)
         \(withWorker ? worker : "")
+        \(schedule.isEmpty ? "" : "tick: {image: '\(image("tick"))', x-schedule: '\(schedule)', profiles: [cron]}")
       """
   }
 }

@@ -23,6 +23,7 @@ struct Stage: Sendable {
   static let reach = Stage("reach") { ReachScenario(seed: $0, plantedBug: $1) }
   static let data = Stage("data") { DataScenario(seed: $0, plantedBug: $1) }
   static let mirrors: Stage = Stage("mirrors") { MirrorScenario(seed: $0, plantedBug: $1) }
+  static let schedules: Stage = Stage("schedules") { ScheduleScenario(seed: $0, plantedBug: $1) }
   static let rollbacks = Stage("rollbacks") { RollbackScenario(seed: $0, plantedBug: $1) }
   static let releases = Stage("releases") { ReleaseScenario(seed: $0, plantedBug: $1) }
   static let accidents = Stage("accidents") { AccidentScenario(seed: $0, plantedBug: $1) }
@@ -40,7 +41,7 @@ struct Stage: Sendable {
     Stage("clocks") { seed, _ in ClockScenario(seed: seed) },
     Stage("secure") { seed, _ in SecureScenario(seed: seed) },
     Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, setup, accidents, reach, data, releases, rollbacks,
-    mirrors, raft,
+    mirrors, schedules, raft,
   ]
 
   static let raft = Stage(name: "raft", emptyReport: .raft(SimulationReport())) { seed, plantedBug, trace in
@@ -60,6 +61,7 @@ struct Stage: Sendable {
     if PlantedBug.ofReleases.contains(plantedBug) { return releases }
     if PlantedBug.ofRollbacks.contains(plantedBug) { return rollbacks }
     if PlantedBug.ofAccidents.contains(plantedBug) { return accidents }
+    if plantedBug == .runsForgotten { return schedules }
     if plantedBug == .detourForgotten { return reach }
     if plantedBug == .catalogChangeLost || plantedBug == .subscriberUnreviewed { return catalog }
     if plantedBug == .clustersMix || plantedBug == .addressesCountAsMachines { return setup }

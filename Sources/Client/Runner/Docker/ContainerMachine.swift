@@ -539,7 +539,9 @@ struct ContainerMachine {
     let runsAgain = isLaterRun || state?["Running"]?.bool == true || state?["Restarting"]?.bool == true
     let described = runsAgain ? -1 : state?["ExitCode"]?.integer.map { Int($0) }
     var exit = TaskExit(code: code.flatMap { $0 > 0 ? $0 : nil } ?? described ?? code ?? -1)
-    exit.isOutOfMemory = state?["OOMKilled"]?.bool ?? false
+    // The engine's mark stays set after the kill of any process, which the first one may outlive.
+    let hasLostProcess: Bool = state?["OOMKilled"]?.bool ?? false
+    exit.isOutOfMemory = hasLostProcess && exit.code == 137
     if exit.isOutOfMemory {
       exit.message = "OOM Killed"
     } else if runsAgain {
@@ -548,6 +550,7 @@ struct ContainerMachine {
       exit.message = "the container was removed"
     } else if exit.code != 0 {
       exit.message = "Docker container exited with non-zero exit code: \(exit.code)"
+      if hasLostProcess { exit.message += "; earlier, one of its processes was killed for lack of memory" }
     }
     return exit
   }

@@ -503,7 +503,11 @@ final class DockerTask: DriverTask {
     do throws(TaskFailure) {
       let body = try request.body()
       if let hosts = try request.hosts() { try directory.share(hosts) }
-      if let resolver = request.resolverFile() { try directory.write(resolver) }
+      if var resolver = request.resolverFile() {
+        // Copies share their original's file, and replacing it would take it from one that is starting.
+        resolver.overwrites = specification.directoryOwner == specification.id
+        try directory.write(resolver)
+      }
       directory.recordMounts(of: request.config.hostSources)
       if settings.collectsLogs(of: specification) {
         for stream in ["stdout", "stderr"] { directory.createLogFile(specification.logLayout(stream)) }

@@ -88,7 +88,7 @@ struct ComposeLoader {
     var services: [ComposeValue.Member] = []
     for (name, service) in root["services"]?.members ?? [] {
       if let profiles = service["profiles"], let profile = profiles.texts.first, !active.contains("*"),
-        !profiles.texts.contains(where: active.contains)
+        !profiles.texts.contains(where: active.contains), service.peek("x-schedule")?.text ?? "" == ""
       {
         notes.add("\(name) is left out. To convert it, set COMPOSE_PROFILES=\(profile).", at: profiles.place)
         continue

@@ -33,7 +33,7 @@ extension ComposeConverter {
     // The proxies need time to turn to other instances. An own web server keeps its connections until the stop.
     let handsOver = !service.endpoints.isEmpty && (service.hasCanary || service.count > 1)
     // Nobody has to turn away from a single worker.
-    group.set("shutdown_delay", handsOver ? "5s" : release.isWorker && service.count == 1 ? nil : "1s")
+    group.set("shutdown_delay", handsOver ? "5s" : release.isWorker && service.writerCount == 1 ? nil : "1s")
     group.set("meta", map: try release.meta() + aliases.map { ("alias\($0.offset)", $0.element) })
     try release.write(to: &group)
     group.block("network") { network in
@@ -104,7 +104,9 @@ extension ComposeConverter {
     -> JobText
   {
     var check = JobText()
-    guard let given = service["healthcheck"], let command = service.check.first, !service.isStep else {
+    guard let given = service["healthcheck"], let command = service.check.first, !service.isStep,
+      service.schedule == nil
+    else {
       return check
     }
     // The client would replace `${NAME}` itself, and the shell would then interpret the characters of the password.

@@ -32,7 +32,7 @@ extension ComposeConverter {
         let name: String = mount.source.lastComponent.slug
         let volume: ComposeVolume = keptVolume(
           "sent:" + mount.source, label: name.isEmpty ? "files" : name, for: service)
-        if !service.kept.contains(where: { $0.volume === volume }) { volume.writers += service.count }
+        if !service.kept.contains(where: { $0.volume === volume }) { volume.writers += service.writerCount }
         service.kept.append((volume, KeptPath(volume: volume.label, path: mount.target), isOwn: false))
       }
     }

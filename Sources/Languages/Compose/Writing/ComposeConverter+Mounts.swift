@@ -126,7 +126,7 @@ extension ComposeConverter {
     let volume: ComposeVolume = volume(of: source, labelled: labels[source, default: source.slug], for: service)
     list(source, at: target, isReadOnly, label: volume.label, for: service)
     if !isReadOnly, !service.mounts.contains(where: { $0.volume === volume && !$0.isReadOnly }) {
-      volume.writers += service.count
+      volume.writers += service.writerCount
     }
     service.mounts.append((volume, target, isReadOnly))
     return volume

@@ -111,7 +111,7 @@ extension ComposeConverter {
           continue
         }
         service.mounts[index].isReadOnly = false
-        service.mounts[index].volume.writers += service.count
+        service.mounts[index].volume.writers += service.writerCount
         note("\(outer.target) is writable, because \(source) is mounted in it.", at: service.value)
       }
     }

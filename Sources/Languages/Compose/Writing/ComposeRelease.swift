@@ -55,6 +55,7 @@ struct ComposeRelease {
 
   /// The group's meta for its order among the others, and for what a new instance has to prove.
   func meta() throws -> [(name: String, text: String)] {
+    if let schedule: String = service.schedule { return [(GroupSchedule.key, schedule)] }
     let after = service.awaited.map { "\($0):\($1.rawValue)" }.sorted().joined(separator: ",")
     let retries = hasCheck ? "\(max(1, try service["healthcheck"]?["retries"]?.integer() ?? 3))" : ""
     let all = [
@@ -83,6 +84,7 @@ struct ComposeRelease {
 
   func write(to group: inout JobText) throws {
     let policy = service["deploy"]?["restart_policy"]
+    if service.schedule != nil { return writeSingleAttempt(to: &group) }
     let isTriedOnce = service.neverRestarts || (service.isStep && service.restart == nil)
     let limit = try policy?["max_attempts"]?.integer() ?? service.restart?.limit
     let usual = service.awaited.values.contains(.started) ? Self.patientAttempts : Self.attempts
@@ -113,6 +115,18 @@ struct ComposeRelease {
       $0.set("healthy_deadline", try deadlineSeconds().map { "\($0)s" })
       $0.set("canary", service.hasCanary ? 1 : nil)
       $0.set("auto_promote", if: service.hasCanary)
+    }
+  }
+
+  /// A run that has failed may have done a part of its work, so `restart` does not apply to it.
+  private func writeSingleAttempt(to group: inout JobText) {
+    group.block("restart") {
+      $0.set("mode", "fail")
+      $0.set("attempts", 0)
+    }
+    group.block("reschedule") {
+      $0.set("attempts", 0)
+      $0.set("unlimited", expression: "false")
     }
   }
 

@@ -36,7 +36,7 @@ struct ComposeRouting {
     var written: [(name: String, entry: ComposeValue)] = []
     var wanted: [(choice: Choice, name: String)] = []
     for service in services {
-      for entry in service["x-host"]?.elements ?? [] where entry.text != "" {
+      for entry in service["x-host"]?.elements ?? [] where entry.text != "" && service.schedule == nil {
         let (name, port) = try entry.string().cut(at: ":")
         let choice = try choose(among: [service], port: port, at: entry.place) { "x-host: \(name):\($1)" }
         let hostName = try Self.hostName(name, at: entry.place)

@@ -11,7 +11,12 @@ final class ComposeService {
   let position: Int
   let value: ComposeValue
   var image: String
+  /// 0 if it has a schedule.
   var count: Int
+  /// The value of `x-schedule`.
+  let schedule: String?
+  /// How many of its instances may run at once.
+  var writerCount: Int { schedule == nil ? count : 1 }
   /// The command of its health check; empty if it has none.
   let tracedCheck: [TracedText]
   var check: [String] { tracedCheck.map(\.text) }
@@ -78,7 +83,8 @@ final class ComposeService {
     self.position = position
     image = try value["image"]?.string() ?? "\(project.slug)-\(name.slug):1"
     repository = String(image.trimmingPrefix("docker.io/").trimmingPrefix("library/").prefix { $0 != ":" && $0 != "@" })
-    count = try (value["deploy"]?["replicas"] ?? value["scale"])?.integer() ?? 1
+    schedule = try Self.schedule(of: value)
+    count = try schedule != nil ? 0 : (value["deploy"]?["replicas"] ?? value["scale"])?.integer() ?? 1
     bindings = try ["ports", "expose"].flatMap { key in
       try (value[key]?.elements ?? []).map { try ComposeBinding($0, isPublished: key == "ports") }
     }
@@ -91,6 +97,18 @@ final class ComposeService {
     case "CMD-SHELL": tracedCheck = [TracedText("/bin/sh"), TracedText("-c")] + words.dropFirst()
     default: throw (test ?? value).expected("CMD, CMD-SHELL or NONE first")
     }
+  }
+
+  private static func schedule(of service: ComposeValue) throws -> String? {
+    // As an ordinary service, a nightly task would run at once.
+    for (key, guess) in service.members where key.hasPrefix("x-cron") || key.isOne(of: "x-scheduled x-schedules") {
+      throw ComposeError("A service has no key \(key). Did you mean x-schedule?", at: guess.place)
+    }
+    guard let given: ComposeValue = service["x-schedule"], given.text != "" else { return nil }
+    guard let text: String = given.text, GroupSchedule(text, of: "") != nil else {
+      throw given.expected(GroupSchedule.form)
+    }
+    return text
   }
 
   subscript(key: String) -> ComposeValue? { value[key] }
@@ -181,7 +199,7 @@ final class ComposeService {
 
   /// Empty unless it asks Traefik for routes.
   var traefikLabels: [ComposeValue.Member] {
-    let all = labels.filter { TraefikTags.isForTraefik($0.name) }
+    let all = labels.filter { TraefikTags.isForTraefik($0.name) && schedule == nil }
     return all.contains { $0.name == "traefik.enable" && !$0.value.isTrue } ? [] : all
   }
 

@@ -63,14 +63,6 @@ public struct TimelineScan: Sendable {
     }
   }
 
-  /// Adds the removal of a job, unless it is only the collection of one that had ended.
-  public mutating func add(purged job: Job, at time: WallTime) {
-    guard job.parentID.isEmpty, !job.isStopped, job.status != JobStatus.dead.rawValue else { return }
-    var entry = TimelineEntry(.change, "purge/\(job.createIndex)", of: job, at: time)
-    entry.text = "was stopped and removed"
-    entries.append(entry)
-  }
-
   /// Adds the outcome of a deployment that has succeeded or failed.
   public mutating func add(_ deployment: Deployment) {
     guard deployment.status == .successful || deployment.status == .failed else { return }
@@ -170,6 +162,8 @@ public struct TimelineScan: Sendable {
   private static let drains = [NodeEvent.drainSet, NodeEvent.drainDisabled, NodeEvent.drainComplete]
   /// A host that was silent for more milliseconds than this has had an outage, which keeps its own entries.
   private static let rebootLengthMax: Int64 = 600_000
+  /// A reboot that nobody has ordered is told as an outage from this many milliseconds of silence.
+  private static let outageLengthMin: Int64 = 60_000
 
   /// Adds a node's events. A reboot is also added to each job that it has interrupted, among the node's `allocations`.
   /// `planned` is the node's turn in the latest `nomad node reboot`, if it has had one.
@@ -228,10 +222,21 @@ public struct TimelineScan: Sendable {
     }
     let start = before.prefix { silences.contains($0.message) }.last?.time.wall.unixMilliseconds ?? entry.until
     if (0...rebootLengthMax).contains(entry.until - start) { entry.at = start }
+    guard entry.until - start >= outageLengthMin else { return }
+    entry.text = "was down for \(GoDuration.text(.seconds((entry.until - start) / 1000))), and was rebooted"
+    entry.severity = Diagnostic.Severity.error.rawValue
   }
 }
 
 extension TimelineEntry {
+  /// Something that was done to a job or to its data, and that leaves no record from which a scan could tell it.
+  public init(_ text: String, of job: JobKey, by author: String, detail: String = "", at time: WallTime) {
+    self.init(.change, "order/\(time.unixMilliseconds)/\(text.checksum)", of: job, at: time)
+    self.text = text.forTimeline
+    self.author = author.forTimeline
+    self.detail = detail.forTimeline
+  }
+
   fileprivate init(_ kind: Kind, _ name: String, of job: JobKey, at time: WallTime) {
     self.init(
       kind, key: "\(name)/\(job.namespace)/\(job.id)", at: time.unixMilliseconds, scope: Scope.jobs(in: job.namespace))
@@ -254,7 +259,7 @@ extension TimelineEntry {
     let likeness = [text, allocation.groupName, task, node].joined(separator: "\n").checksum
     self.init(
       kind, "\(kind.rawValue)/\(time.unixMilliseconds / Self.bucket)/\(job.version)/\(likeness)", of: job, at: time)
-    if job.groups.count > 1 { subject += "." + allocation.groupName }
+    if job.groups.count > 1 || job.scheduledGroup != nil { subject += "." + allocation.groupName }
     if !task.isEmpty, allocation.group?.tasks.count != 1 { subject += "/" + task }
     subject = subject.forTimeline
     self.text = text

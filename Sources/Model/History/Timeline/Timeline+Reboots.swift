@@ -1,6 +1,7 @@
 extension Timeline {
   /// Leaves one entry of each reboot, which names the jobs that it has interrupted or moved. Crashes stay, and so does
-  /// a problem that outlasts the reboot. `all` are sorted by their beginning, and so is the result.
+  /// a problem that outlasts the reboot, or a job's error in an outage.
+  /// `all` are sorted by their beginning, and so is the result.
   static func foldingReboots(_ all: [TimelineEntry]) -> [TimelineEntry] {
     var entries: [TimelineEntry?] = all
     // A job's interruption stands for the reboot only where the reader does not get the host's own entry.
@@ -13,8 +14,9 @@ extension Timeline {
       let touched = near.compactMap { entries[$0] }.filter { reboot.explains($0, ofJobs: []) && !$0.jobID.isEmpty }
       let jobs = Set((touched + [reboot]).map(\.jobName))
       for other in near where other != position && reboot.explains(all[other], ofJobs: jobs) { entries[other] = nil }
-      for (word, kind) in [("Interrupted", TimelineEntry.Kind.node), ("Moved", .move)] where reboot.jobID.isEmpty {
-        let names = Set(touched.filter { $0.kind == kind }.map(\.jobName)).sorted()
+      for (word, kinds) in [("Interrupted", [TimelineEntry.Kind.node, .problem]), ("Moved", [.move])]
+      where reboot.jobID.isEmpty {
+        let names = Set(touched.filter { kinds.contains($0.kind) }.map(\.jobName)).sorted()
         guard !names.isEmpty else { continue }
         let shown = names.prefix(10) + (names.count > 10 ? ["and \(names.count - 10) more"] : [])
         reboot.detail += (reboot.detail.isEmpty ? "" : " ") + "\(word): \(shown.joined(separator: ", "))."
@@ -35,6 +37,7 @@ extension TimelineEntry {
   fileprivate func explains(_ other: TimelineEntry, ofJobs jobs: Set<String>) -> Bool {
     guard jobID.isEmpty || other.jobName == jobName else { return false }
     if other.rebootPart == .whole { return other.key.hasPrefix(key + "/") }
+    if severity == "error", other.severity == "error", !other.jobID.isEmpty { return false }
     // The only server leads again before its host is known to be back.
     if other.kind == .leader, other.subject == subject, abs(other.at - until) <= 30_000 { return true }
     guard other.rebootPart == .symptom || other.kind == .problem || other.kind == .leader, !other.isOngoing,

@@ -42,6 +42,23 @@ public struct PeriodicSchedule: Sendable {
 
   private let expressions: [CronExpression]
   private let zone: ZoneRules
+  /// Whether a time of day comes once on the days on which the clocks change, as in cron. In Nomad it does not.
+  private var keepsTimesOfDay: Bool = false
+
+  /// Nil if it is invalid; see `error`.
+  public init?(expression: String, zone name: String, zones: TimeZones) {
+    guard let zone: ZoneRules = zones.rules(name), let parsed = try? CronExpression(expression) else { return nil }
+    self.zone = zone
+    expressions = [parsed]
+    keepsTimesOfDay = expression != "@hourly" && expression.split(separator: " ").dropFirst().first?.first != "*"
+  }
+
+  /// Why there is no such schedule; nil if there is.
+  public static func error(inExpression expression: String, zone: String, zones: TimeZones) -> String? {
+    guard zones.rules(zone) != nil else { return "the servers know no time zone \(zone.quoted)" }
+    do throws(CronError) { _ = try CronExpression(expression) } catch { return error.text }
+    return nil
+  }
 
   /// The schedule of a stored job's `Periodic`; `nil` if it is invalid, see `errors`.
   public init?(_ periodic: PeriodicBlock, zones: TimeZones) {
@@ -70,18 +87,32 @@ public struct PeriodicSchedule: Sendable {
     return times.count
   }
 
-  /// Searches each period between clock changes separately, so a skipped time never launches and a repeated time
-  /// launches twice.
+  /// Searches each period between clock changes separately. So without `keepsTimesOfDay`, a skipped time never launches
+  /// and a repeated time launches twice.
   private func next(_ expression: CronExpression, after moment: Int64) -> Launch? {
     var moment = moment
     var period = zone.period(at: moment)
     while let clock = expression.next(after: moment + period.offset) {
       let time = clock - period.offset
-      if time < period.end { return Launch(unixSeconds: time, offset: period.offset) }
-      moment = period.end - 1
-      period = zone.period(at: period.end)
+      if time < period.end {
+        guard keepsTimesOfDay, isRepeated(time, offset: period.offset) else {
+          return Launch(unixSeconds: time, offset: period.offset)
+        }
+        moment = time
+        continue
+      }
+      let change: Int64 = period.end
+      moment = change - 1
+      period = zone.period(at: change)
+      if keepsTimesOfDay, clock < change + period.offset { return Launch(unixSeconds: change, offset: period.offset) }
     }
     return nil
+  }
+
+  /// Whether the clocks showed the same before they were put back, which is by three hours at most.
+  private func isRepeated(_ time: Int64, offset: Int64) -> Bool {
+    let former: Int64 = zone.period(at: time - 3 * 3600).offset
+    return former > offset && zone.period(at: time - (former - offset)).offset == former
   }
 
   private static func texts(_ periodic: PeriodicBlock) -> [String] {

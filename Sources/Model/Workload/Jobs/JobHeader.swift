@@ -10,6 +10,7 @@ final class JobHeader: Sendable {
   let isPeriodic: Bool
   let isParameterized: Bool
   let isDispatched: Bool
+  let schedules: [GroupSchedule]
 
   init(_ definition: JobDefinition) {
     name = definition.name
@@ -21,6 +22,7 @@ final class JobHeader: Sendable {
     isPeriodic = definition.has(\.periodic)
     isParameterized = definition.has(\.parameterized)
     isDispatched = definition.isDispatched
+    schedules = definition.groups.compactMap(\.schedule)
   }
 }
 

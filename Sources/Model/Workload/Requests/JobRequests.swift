@@ -57,8 +57,10 @@ public struct JobQuery: Record, Sendable {
   public var includesEarlier = false
   /// For `Job.GetJobSubmission`.
   public var version: UInt64 = 0
-  /// For a rolling restart: the names of the groups; empty for all.
+  /// For a rolling restart or a forced run: the names of the groups; empty for all.
   public var groups: [String] = []
+  /// For `Job.Allocations`: also those of the last run of each of the job's schedules.
+  public var includesRuns: Bool = false
 
   public init() {}
   public init(_ id: String) { jobID = id }
@@ -67,6 +69,7 @@ public struct JobQuery: Record, Sendable {
     field("All", &includesEarlier)
     field(.jobID, &jobID)
     field("NomaddGroups", &groups, .sparse)
+    field("NomaddRuns", &includesRuns, .sparse)
     field("Version", &version, .sparse)
   }
 }

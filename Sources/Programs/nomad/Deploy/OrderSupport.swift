@@ -6,7 +6,7 @@ enum OrderSupport {
   /// Throws if the job needs an order, and the agent or its leader runs Nomad. A leader of ours
   /// refuses the job by itself while the region lacks `ServerFeature.orderedGroups`.
   static func require(for job: JobView, _ client: APIClient) throws(ClientError) {
-    let keys = [GroupOrder.afterKey, GroupOrder.endsKey]
+    let keys = [GroupOrder.afterKey, GroupOrder.endsKey, GroupSchedule.key]
     guard let key = keys.first(where: { key in job.taskGroups.contains { $0.json["Meta"]?[key] != nil } }) else {
       return
     }

@@ -45,7 +45,9 @@ enum JobChangeCommands {
         ], run: dispatch),
       Subcommand(
         words: ["job", "periodic", "force"], synopsis: "Start a run now, outside the schedule",
-        usage: "[options] <job id>", help: "Launches a periodic job now.", options: [detach, verbose, yes], run: force),
+        usage: "[options] <job id> [<service>]",
+        help: "Launches a periodic job now. For a service with a schedule, it also prints the run's output.",
+        options: [detach, verbose, yes], run: force),
       Subcommand(
         words: ["job", "eval"], synopsis: "Make the scheduler look at a job again", usage: "[options] <job>",
         help: "Creates a new evaluation for a job.",
@@ -291,9 +293,19 @@ enum JobChangeCommands {
   }
 
   private static func force(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job id>") }
-    guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call, .periodic)
-    else { return 1 }
+    let usage: String = "This command takes one argument: <job id>"
+    guard (1...2).contains(call.arguments.count) else { return call.failWithUsage(usage) }
+    guard let client = call.client() else { return 1 }
+    // Any other job is looked up, and its failures are reported, as in Nomad.
+    let reader: APIClient = ImpactWarnings(client, call).client
+    if let job = try? reader.get("/v1/job/" + call.arguments[0].percentEncoded(), as: JobView.self),
+      job.parentID.isEmpty, !job.scheduledGroups.isEmpty
+    {
+      let run: ScheduledRun = ScheduledRun(job: job, group: call.arguments.dropFirst().first, client: client)
+      return call.attempt("Error starting the run") { try run.start(call) }
+    }
+    guard call.arguments.count == 1 else { return call.failWithUsage(usage) }
+    guard let match = JobLookup.find(call.arguments[0], client, call, .periodic) else { return 1 }
     let isConfirmed = ImpactWarnings(match.client, call).confirmUnlessScripted { check throws(ClientError) in
       try check.warningsForForcing(match.path)
     }

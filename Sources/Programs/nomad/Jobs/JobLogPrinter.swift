@@ -134,7 +134,7 @@ struct JobLogPrinter {
     let shown = isTerminal ? given.forTerminal { _ in true } : given
     // A colour that a task has left switched on must not reach the lines of another task.
     let reset = isTerminal && shown.utf8.contains(0x1B) ? "\u{1B}[0m" : ""
-    return "\(text(of: time)) \(source) | \(shown)\(reset)\n"
+    return "\(localText(of: time)) \(source) | \(shown)\(reset)\n"
   }
 
   /// A line as `-json` prints it: one object with the members of its source, and a newline.
@@ -143,6 +143,12 @@ struct JobLogPrinter {
     object["Time"] = time == 0 ? JSONValue.null : .string(text(of: time))
     object["Text"] = .string(given)
     return JSONValue.object(object).text() + "\n"
+  }
+
+  /// The same in the local zone, in which all commands show times.
+  private static func localText(of time: Int64) -> String {
+    let whole: String = localTime(Int(time / 1_000_000))
+    return time == 0 ? "-" : "\(whole.prefix(19)).\(Int(time / 1000 % 1000).digits(3))\(whole.dropFirst(19))"
   }
 
   /// RFC 3339 in UTC with milliseconds, or a dash.

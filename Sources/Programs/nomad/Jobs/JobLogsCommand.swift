@@ -77,9 +77,21 @@ struct JobLogsCommand {
     }
     guard let match else { return 1 }
     return call.attempt("Error finding the service") {
+      try requireNames(of: match, call.flags)
       let filter = try call.arguments.dropFirst().map { try option(choosing: $0, of: match) }
       let chosen = filter.isEmpty ? call : try call.parsed(by: make(), adding: filter, [name])
       return Self(call: chosen, match: match, period: period, pattern: pattern).show()
+    }
+  }
+
+  /// A misspelt name must not look like a quiet night. Any version that the servers keep may have had it.
+  private static func requireNames(of match: JobLookup.Match, _ flags: Flags) throws(ClientError) {
+    guard !match.isGone, flags.isGiven(.group) || flags.isGiven(.task) else { return }
+    let groups = try match.client.get(match.path + "/versions", as: JobVersionsView.self).versions.flatMap(\.taskGroups)
+    for (flag, names) in [(FlagName.group, groups.map(\.name)), (.task, groups.flatMap(\.tasks).map(\.name))]
+    where flags.isGiven(flag) && !names.contains(flags.string(flag)) {
+      let known: String = Set(names).sorted().joined(separator: ", ")
+      throw ClientError(text: "\(match.id) has no \(flag.rawValue) \(flags.string(flag).quoted), only \(known)")
     }
   }
 

@@ -83,11 +83,20 @@ enum Verbs {
     let job = JobRestartCommand.make()
     return ApplicationVerb(
       name: "restart", synopsis: "Replace the instances, each when the one before is healthy",
-      examples: ["restart": "The application in this folder", "restart web worker": "Only these services"],
+      examples: [
+        "restart": "The application in this folder", "restart web worker": "Only these services",
+        "restart nightly": "Run a service with a schedule now",
+      ],
       help: "The servers go on if this command ends. 'nomad job restart' restarts tasks where they are.",
       essentials: [.detach, .yes, .json], options: [Option(.detach, help: "Do not wait for the outcome."), yes],
       reportsOutcome: true
     ) { subject, call in
+      if subject.words.count == 1, let client: APIClient = call.client(),
+        let app: JobView = try client.getIfPresent("/v1/job/" + subject.application.percentEncoded(), as: JobView.self),
+        app.scheduledGroups.contains(subject.words[0])
+      {
+        return try ScheduledRun(job: app, group: subject.words[0], client: client).start(call)
+      }
       let groups = subject.words.map { "-group=" + $0 }
       return call.handOn(to: job, adding: ["-rolling"] + groups, without: [.json], [subject.application])
     }
@@ -184,8 +193,7 @@ enum Verbs {
           "\(subject.application) has no service \(word.quoted), only \(services.joined(separator: ", ")).")
       }
       let code = call.handOn(to: job, [subject.application] + subject.words)
-      // A name that is unknown may be that of a removed application, so it is no error.
-      if code == 0, subject.source == .unknown, let client = call.client(),
+      if code != 0, subject.source == .unknown, let client = call.client(),
         let advice = try? subject.advice(call, client)
       {
         call.console.printHint(advice)

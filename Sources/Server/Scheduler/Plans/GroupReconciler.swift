@@ -114,6 +114,8 @@ struct GroupReconciler {
       replace(changed, missing: max(0, group.count - holders.count))
     }
     deduplicateNames()
+    // Half of a run may have had its effects, so it is not begun again, whatever has ended it.
+    if job.scheduledGroup != nil, !allocations.isEmpty { requests = [] }
   }
 
   /// How many canaries the update requires.

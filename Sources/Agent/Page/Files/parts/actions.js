@@ -142,13 +142,13 @@ export const rescheduleJob = job => ({
   run: () => post(jobPath(job, '/evaluate'), {JobID: job.ID, EvalOptions: {ForceReschedule: true}}),
 });
 
-export const runNow = job => ({
-  label: 'Run now', title: `Run ${job.ID} now`, done: `A run of ${job.ID} has begun.`,
+export const runNow = (job, group = '') => ({
+  label: 'Run now', title: `Run ${group || job.ID} now`, done: `A run of ${group || job.ID} has begun.`,
   needs: capability(job, 'submit-job', 'dispatch-job', 'force-periodic-job'),
   effect: () => 'One run begins now. The schedule stays as it is.',
-  warnings: () => ofForcing(job),
-  command: () => nomad(job, 'job periodic force', operand(job.ID)),
-  run: () => post(jobPath(job, '/periodic/force')),
+  warnings: () => (group ? [] : ofForcing(job)),
+  command: () => nomad(job, 'job periodic force', operand(job.ID), group),
+  run: () => post(jobPath(job, '/periodic/force', group ? {group} : {})),
 });
 
 export function dispatchJob(job) {

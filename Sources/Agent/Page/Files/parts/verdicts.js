@@ -29,7 +29,7 @@ function target(verdict, {Kind, Version}) {
     case 'diff': return jobLink(job, 'versions', {version: Version});
     case 'restart': return actions.restartAllocation({Namespace, ID: AllocationID, Name: `this instance of ${JobID}`});
     case 'reschedule': return actions.rescheduleJob(job);
-    case 'run-now': return actions.runNow(job);
+    case 'run-now': return actions.runNow(job, verdict.Group);
     case 'stop-run': return actions.stopJob({Namespace, ID: verdict.ChildID});
     case 'revert': return actions.revertJob(job, Version);
     case 'promote': return actions.promoteDeployment(deployment);

@@ -163,6 +163,11 @@ enum AllocationReads {
         throw RequestError.denied
       }
     }
+    if request.includesRuns, let groups: [String] = state.job(key)?.schedules.map(\.group), !groups.isEmpty {
+      let runs: [Job] = state.children(of: key).sorted { $0.createIndex > $1.createIndex }
+      let latest: [JobKey] = groups.compactMap { group in runs.first { $0.scheduledGroup == group }?.key }
+      return stubs(of: key, and: latest, query) { _ in true }
+    }
     let isLong = state.hasMoreAllocations(than: LongList.length, of: key)
     let newest = isLong ? nil : state.allocationsIndex(of: key)
     return stubs(of: key, query, topic: .job(key), index: newest ?? state.allocationsIndex) { _ in true }
@@ -181,14 +186,16 @@ enum AllocationReads {
   }
 
   private static func stubs(
-    of job: JobKey?, _ query: StateQuery, topic: WatchTopic = .allocationList, index: UInt64? = nil,
-    where isWanted: @escaping @Sendable (Allocation) -> Bool
+    of job: JobKey?, and runs: [JobKey] = [], _ query: StateQuery, topic: WatchTopic = .allocationList,
+    index: UInt64? = nil, where isWanted: @escaping @Sendable (Allocation) -> Bool
   ) -> PreparedRead {
     let state = query.state
     let isLong = job.map { state.hasMoreAllocations(than: LongList.length, of: $0) } ?? false
     return .list(topic, index: max(1, index ?? state.allocationsIndex), isLong: isLong) {
       // Without a job, the empty key yields an empty list.
-      let all = query.state.allocationsByAge(of: job ?? JobKey())
+      let all = runs.reduce(query.state.allocationsByAge(of: job ?? JobKey())) {
+        $0 + query.state.allocationsByAge(of: $1)
+      }
       let readsJob = job.map { query.caller.rights.allows(.readJob, in: $0.namespace) } ?? true
       // A caller without `read-job` may filter only on the stub's fields, or a filter could reveal the job.
       let listing = readsJob ? Listing.allocations : Listing.allocationStubs

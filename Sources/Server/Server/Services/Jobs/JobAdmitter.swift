@@ -41,6 +41,7 @@ struct JobAdmitter: Sendable {
   private let hasNetwork: Bool
   /// Whether a server of the region would ignore `GroupOrder` if it became the leader.
   private var hasServerWithoutOrder = false
+  private var supportsSchedules: Bool = true
   /// Whether all servers of the region trim a job's history by `JobOrigin`.
   private var marksScalings = true
   /// Whether they also trim it by `Release`.
@@ -53,6 +54,7 @@ struct JobAdmitter: Sendable {
   init(_ core: borrowing ServerCore, _ effects: inout Effects) {
     self.init(core.replica.state, core.configuration, at: core.now.wall, seed: effects.random.next())
     hasServerWithoutOrder = !core.region.directory.allSupport(.orderedGroups)
+    supportsSchedules = core.region.directory.allSupport(.schedules)
     marksScalings = core.region.directory.allSupport(.scalingHistory)
     recordsReleases = core.region.directory.allSupport(.releaseRecords)
     if core.hasPlantedBug(.pausesCountAsReleases) { recordsReleases = false }
@@ -211,6 +213,7 @@ struct JobAdmitter: Sendable {
 
   mutating func force(_ request: JobRequest<JobQuery>) throws(JobRejection) -> Result {
     guard let job = state.job(request.key) else { throw JobRejection("job not found") }
+    if !job.schedules.isEmpty { return .draft(try forcedRun(of: job, groups: request.body.groups)) }
     guard job.isPeriodic else { throw JobRejection("can't force launch non-periodic job") }
     guard !job.isStopped, !job.isParameterized || job.isDispatched, job.periodic?.isEnabled == true else {
       throw JobRejection("can't force launch a periodic job that is stopped, disabled or not yet dispatched")
@@ -218,9 +221,26 @@ struct JobAdmitter: Sendable {
     return .draft(try child(of: job, at: now))
   }
 
-  /// The launch of a periodic job that is due at `time`.
-  mutating func child(of parent: Job, at time: WallTime) throws(JobRejection) -> JobDraft {
-    try draft(StoredJob(parent.definition).launched(at: time.unixSeconds, now: now))
+  private mutating func forcedRun(of job: Job, groups asked: [String]) throws(JobRejection) -> JobDraft {
+    let names: [String] = job.schedules.map(\.group)
+    let chosen: [String] = asked.isEmpty ? names : asked
+    guard chosen.count == 1, names.contains(chosen[0]) else {
+      throw JobRejection("name one of those with a schedule: \(names.joined(separator: ", "))", status: 400)
+    }
+    guard !job.isStopped, !ScheduleRules.awaitsRelease(job, in: state) else {
+      throw JobRejection("\(job.key.id) is stopped, or its release has not succeeded; see 'nomad status'", status: 400)
+    }
+    if let run: Job = ScheduleRules.runningChild(of: job.key, group: chosen[0], in: state, at: now) {
+      throw JobRejection("\(chosen[0]) is still running; to end that run, stop the job \(run.key.id)", status: 400)
+    }
+    return try child(of: job, group: chosen[0], at: now)
+  }
+
+  /// The launch that is due at `time`, of a periodic job or of a group with a schedule.
+  mutating func child(of parent: Job, group: String? = nil, at time: WallTime) throws(JobRejection) -> JobDraft {
+    let stored: StoredJob = StoredJob(parent.definition)
+    guard let group else { return try draft(stored.launched(at: time.unixSeconds, now: now)) }
+    return try draft(stored.run(of: group, at: time.unixSeconds, now: now))
   }
 
   // MARK: Steps
@@ -366,6 +386,7 @@ struct JobAdmitter: Sendable {
     let separation = JobSeparation(of: job, by: submitter, hasNetwork: hasNetwork, in: state)
     validationResult.warnings += separation.warnings
     errors += separation.errors + GroupOrder.problems(in: job)
+    errors += ScheduleRules.errors(in: job, zones: zones, areSupported: supportsSchedules)
     if hasServerWithoutOrder, !job.isStopped, !GroupOrder(job.groups).isEmpty {
       errors.append(
         "\(GroupOrder.afterKey) and \(GroupOrder.endsKey) need nomadd on every server, and one runs Nomad")

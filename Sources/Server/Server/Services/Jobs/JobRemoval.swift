@@ -1,4 +1,6 @@
 import Base
+import Diagnostics
+import History
 import Region
 import Scheduler
 import State
@@ -42,9 +44,29 @@ struct JobRemoval: Sendable {
     message.skipsShutdownDelay = request.skipsShutdownDelay
     message.submitTime = core.now.wall
     message.author = author
+    if isLastEntry { endRuns(purging: message.purges, &core, &effects) }
     if message.purges, job.definition.isCompose { releaseImages(&core, &effects) }
     let data = core.workEntry(.jobDeregister, message)
-    core.propose(data, isLastEntry ? .reply(JobDeregistrationReply(evaluation?.id)) : next, caller, &effects)
+    let reply: JobDeregistrationReply = JobDeregistrationReply(evaluation?.id)
+    guard message.purges, job.parentID.isEmpty else {
+      return core.propose(data, isLastEntry ? .reply(reply) : next, caller, &effects)
+    }
+    let told: ProposalAnswer = .then { server, entry, effects in
+      let text: String = job.isStopped ? "was removed" : "was stopped and removed"
+      server.core.tell(TimelineEntry(text, of: key, by: author.name, at: server.core.now.wall))
+      server.core.respond(reply, index: entry.index, to: caller, &effects)
+    }
+    core.propose(data, told, caller, &effects)
+  }
+
+  /// The runs of its schedules end with the job. Those of a periodic job go on, as in Nomad.
+  private func endRuns(purging: Bool, _ core: inout ServerCore, _ effects: inout Effects) {
+    for run in core.replica.state.children(of: key) where run.scheduledGroup != nil {
+      guard purging || run.status != JobStatus.dead.rawValue else { continue }
+      let ending: Evaluation = evaluation(of: run, at: core.now.wall, using: &effects.random)
+      core.writeInternal(.jobDeregister, JobDeregistration(run.key, purges: purging, ending), &effects)
+      core.recordChange(to: [.job(run.key)])
+    }
   }
 
   /// Tells the nodes that the application needs no image any more. One that misses this keeps them until its disk runs

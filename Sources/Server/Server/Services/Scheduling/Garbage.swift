@@ -81,6 +81,7 @@ public struct Garbage: Sendable {
     }
     // Without its last run, a periodic job whose runs fail would look healthy until the next one.
     if !failedJobs.isEmpty { keptJobs.formUnion(failedJobs.intersection(Self.lastRuns(in: state))) }
+    keptJobs.formUnion(Self.lastScheduledRuns(in: state))
     state.forEachJob { job in
       guard job.status == JobStatus.dead.rawValue, job.isStopped || job.type.runsToCompletion,
         !keptJobs.contains(job.key),
@@ -194,10 +195,23 @@ public struct Garbage: Sendable {
     return runs
   }
 
+  /// The last two runs of each schedule, which show whether a time was missed.
+  private static func lastScheduledRuns(in state: StateStore) -> [JobKey] {
+    var kept: [JobKey] = []
+    state.forEachJob { job in
+      for schedule in job.schedules {
+        let runs: [Job] = state.children(of: job.key).filter { $0.scheduledGroup == schedule.group }
+        kept += runs.sorted { $0.createIndex < $1.createIndex }.suffix(2).map(\.key)
+      }
+    }
+    return kept
+  }
+
   /// Whether the scheduler still needs a terminal allocation. Without a finished batch allocation the work would run
   /// again, and a failed allocation tracks the reschedule attempts.
   private static func isNeeded(_ allocation: Allocation, by job: Job?) -> Bool {
     guard let job, !job.isStopped, allocation.nextAllocation == nil else { return false }
+    if job.scheduledGroup != nil { return true }
     // Finished sysbatch work also counts for later versions that change it in place (`SystemPlanner.hasAlreadyRun`).
     if job.type == .sysbatch, allocation.job?.createIndex == job.createIndex,
       allocation.desiredStatus == .run || allocation.transition.migrates == true

@@ -4,22 +4,26 @@ import State
 import Wire
 import Workload
 
-/// Launches the children of periodic jobs on their schedules.
+/// Launches the children of periodic jobs, and the runs of groups with a schedule.
 struct PeriodicDispatcher {
+  /// By `Job.launchKey`.
   private var launches: [JobKey: NextLaunch] = [:]
   /// After a launch the other duties go first, so that launches that are always due do not starve them.
   private var hasJustLaunched = false
 
-  var deadline: WallTime? { launches.values.lazy.map(\.time).min() }
+  var deadline: WallTime? { launches.values.lazy.map(\.dueAt).min() }
 
   // MARK: Schedules
 
   /// `job` is nil if the job was purged.
   mutating func jobChanged(_ key: JobKey, _ job: Job?, _ core: ServerCore) {
     launches[key] = nil
+    if job?.parentKey == nil {
+      for (name, next) in launches where next.job == key { launches[name] = nil }
+    }
     if let job { scheduleLaunch(of: job, core) }
     // A forced launch covers the scheduled ones up to its time.
-    if let parent = job?.parentKey {
+    if let parent = job?.parentLaunchKey {
       skip(parent, given: .launch(core.replica.state.lastLaunch(of: parent)?.wall), core)
     }
   }
@@ -40,6 +44,11 @@ struct PeriodicDispatcher {
   /// Schedules the first launch after the previous one.
   mutating func scheduleLaunch(of job: Job, _ core: ServerCore) {
     launches[job.key] = nil
+    for group in job.isStopped ? [] : job.schedules {
+      guard let schedule = PeriodicSchedule(group, zones: core.configuration.timeZones) else { continue }
+      let start: WallTime = job.start(of: group, versions: core.replica.state.versions(of: job.key))
+      scheduleLaunch(NextLaunch.Source(job: job.key, group: group.group, schedule: schedule), of: job, start, core)
+    }
     // Of a job that is parameterized too, only the dispatched children are launched. The planted bug breaks that rule
     // on purpose, to check that the simulation tests notice.
     let launchesParents = core.hasPlantedBug(.parentsLaunch)
@@ -47,13 +56,20 @@ struct PeriodicDispatcher {
       let periodic = job.periodic, periodic.isEnabled,
       let schedule = PeriodicSchedule(periodic, zones: core.configuration.timeZones)
     else { return }
+    scheduleLaunch(NextLaunch.Source(job: job.key, group: nil, schedule: schedule), of: job, job.submitTime, core)
+  }
+
+  private mutating func scheduleLaunch(_ source: NextLaunch.Source, of job: Job, _ start: WallTime, _ core: ServerCore)
+  {
+    let key: JobKey = job.launchKey(of: source.group)
     // A launch that was missed while there was no leader is run late, once.
-    let recorded = core.replica.state.lastLaunch(of: job.key)?.wall
+    var recorded: WallTime? = core.replica.state.lastLaunch(of: key)?.wall
+    if core.hasPlantedBug(.runsForgotten), source.group != nil { recorded = nil }
     // A time in the future comes from a wrong clock, and must not keep the job waiting until then.
     let now = core.now.wall
-    let last = [recorded ?? job.submitTime, job.submitTime].filter { !$0.isAhead(of: now) }.max()
-    launches[job.key] = NextLaunch(schedule, after: recorded?.isAhead(of: now) == true ? now : last ?? now)
-    if core.replica.state.mayHaveLostLaunches(of: job.key) { skip(job.key, given: .lostRecords, core) }
+    let last = [recorded ?? start, start].filter { !$0.isAhead(of: now) }.max()
+    launches[key] = NextLaunch(source, after: recorded?.isAhead(of: now) == true ? now : last ?? now)
+    if core.replica.state.mayHaveLostLaunches(of: key) { skip(key, given: .lostRecords, core) }
   }
 
   /// Moves the job's next launch if the evidence speaks against it, and returns whether it did.
@@ -62,7 +78,7 @@ struct PeriodicDispatcher {
     guard let next = launches[job],
       let start = evidence.restart(ofLaunchAt: next.time, after: next.last, at: core.now.wall)
     else { return false }
-    launches[job] = NextLaunch(next.schedule, after: start)
+    launches[job] = NextLaunch(next.source, after: start)
     return true
   }
 
@@ -78,47 +94,45 @@ struct PeriodicDispatcher {
   /// Makes or skips the launch that has been due longest.
   mutating func step(_ core: inout ServerCore, _ effects: inout Effects) -> DutyOutcome {
     let now = core.now.wall
-    let due = launches.filter { $0.value.time <= now && !core.isChanging($0.key) }
+    let due = launches.filter { $0.value.dueAt <= now && !core.isChanging($0.value.job) }
     guard let (key, next) = due.min(by: { ($0.value.time, $0.key) < ($1.value.time, $1.key) }) else { return .notDue }
+    let group: String? = next.source.group
+    let isChecked: Bool = group == nil || !core.hasPlantedBug(.runsForgotten)
     // If the clock was slow when this launch was scheduled, the last recorded launch may already cover it.
-    if skip(key, given: .launch(core.replica.state.lastLaunch(of: key)?.wall), core) { return .done }
+    if isChecked, skip(key, given: .launch(core.replica.state.lastLaunch(of: key)?.wall), core) { return .done }
     let isLate = now - next.time > .seconds(1)
     // A launch under a slow clock sets the recorded launch time back, and only the children still show what has run
     // since then.
-    if isLate {
-      let latest = core.replica.state.children(of: key).compactMap(\.launchTime).filter { $0 <= now }.max()
-      if skip(key, given: .launch(latest), core) { return .done }
+    if isLate, isChecked {
+      let children: [Job] = core.replica.state.children(of: next.job).filter { $0.scheduledGroup == group }
+      if skip(key, given: .launch(children.compactMap(\.launchTime).filter { $0 <= now }.max()), core) { return .done }
+    }
+    let job: Job? = core.replica.state.job(next.job)
+    if group != nil, let job, ScheduleRules.awaitsRelease(job, in: core.replica.state) {
+      launches[key]?.dueAt = now + .seconds(1)
+      return .done
     }
     // A late launch counts as now, so that it covers all missed launches.
     let time = isLate ? now : next.time
-    launches[key] = NextLaunch(next.schedule, after: time)
-    guard let job = core.replica.state.job(key) else { return .done }
+    launches[key] = NextLaunch(next.source, after: time)
+    guard let job else { return .done }
     // A clock that is behind reaches launch times again. If the parent has changed since, writing the child once more
     // would make a new version of it, which runs.
     let child = JobKey(namespace: key.namespace, id: "\(key.id)/periodic-\(time.unixSeconds)")
-    if core.replica.state.job(child)?.parentKey == key {
+    if core.replica.state.job(child)?.parentKey == job.key {
       effects.log.log(.warn, "nomad.periodic", "not launching again, check the servers' clocks", ["job": child.id])
       return .done
     }
-    if job.periodic?.prohibitsOverlap == true, Self.hasRunningChild(key, in: core.replica.state, at: now) {
+    if group != nil || job.periodic?.prohibitsOverlap == true,
+      ScheduleRules.runningChild(of: job.key, group: group, in: core.replica.state, at: now) != nil
+    {
       effects.log.log(.info, "nomad.periodic", "not launching, the last child is still running", ["job": key.id])
       return .done
     }
-    let launch = DueLaunch(parent: job, time: time, admitter: JobAdmitter(core, &effects))
+    let launch = DueLaunch(parent: job, group: group, time: time, admitter: JobAdmitter(core, &effects))
     hasJustLaunched = true
     if job.byteCount > DraftQueue.smallBytesMax { return .needsDraft(launch) }
     return write(launch.draft(), of: key, &core, &effects)
-  }
-
-  /// A child is `dead` once it is stopped or has failed, which can be well before its last task has exited.
-  private static func hasRunningChild(_ parent: JobKey, in state: StateStore, at now: WallTime) -> Bool {
-    for child in state.children(of: parent) {
-      if child.status != JobStatus.dead.rawValue { return true }
-      for allocation in state.allocations(of: child.key) where allocation.isStillStopping(at: now) {
-        if let node = allocation.nodeID, state.node(NodeID(node))?.status == Node.ready { return true }
-      }
-    }
-    return false
   }
 
   /// Writes a child that was built on a worker thread. If its parent has changed meanwhile, schedules the launch again.
@@ -126,9 +140,10 @@ struct PeriodicDispatcher {
     _ launch: DueLaunch, child: Result<JobDraft, JobRejection>, _ core: inout ServerCore, _ effects: inout Effects
   ) -> DutyOutcome {
     let key = launch.parent.key
+    let record: JobKey = launch.parent.launchKey(of: launch.group)
     let state = core.replica.state
     if !core.isChanging(key), launch.admitter.isConsistent(with: state, about: [.job(key)]),
-      state.lastLaunch(of: key) == launch.admitter.state.lastLaunch(of: key)
+      state.lastLaunch(of: record) == launch.admitter.state.lastLaunch(of: record)
     {
       return write(child, of: key, &core, &effects)
     }
@@ -152,12 +167,14 @@ struct PeriodicDispatcher {
 /// One launch of a periodic job, with everything needed to draft the child on any thread.
 struct DueLaunch: Sendable {
   let parent: Job
+  /// Nil if the whole job is periodic.
+  let group: String?
   let time: WallTime
   @Shared var admitter: JobAdmitter
 
   func draft() -> Result<JobDraft, JobRejection> {
     var admitter = admitter
-    return Result { () throws(JobRejection) in try admitter.child(of: parent, at: time) }
+    return Result { () throws(JobRejection) in try admitter.child(of: parent, group: group, at: time) }
   }
 }
 
@@ -185,17 +202,29 @@ enum LaunchEvidence {
 
 /// When a periodic job is launched next. The schedule is kept, because reading it means decoding the whole job.
 private struct NextLaunch {
-  let schedule: PeriodicSchedule
+  struct Source {
+    let job: JobKey
+    /// Nil if the whole job is periodic.
+    let group: String?
+    let schedule: PeriodicSchedule
+  }
+
+  let source: Source
   let time: WallTime
+  /// Later than `time` while it waits for a release.
+  var dueAt: WallTime
   /// `time` is the first launch of the schedule after this time.
   let last: WallTime
 
+  var job: JobKey { source.job }
+
   /// Nil if the schedule has no launch after `last`.
-  init?(_ schedule: PeriodicSchedule, after last: WallTime) {
-    guard let launch = schedule.next(after: last) else { return nil }
-    self.schedule = schedule
+  init?(_ source: Source, after last: WallTime) {
+    guard let launch = source.schedule.next(after: last) else { return nil }
+    self.source = source
     self.last = last
     time = WallTime(unixNanoseconds: launch.unixSeconds &* 1_000_000_000)
+    dueAt = time
   }
 }
 

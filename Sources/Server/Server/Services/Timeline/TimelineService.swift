@@ -10,7 +10,7 @@ import Workload
 /// Records what happens in the region (docs/guide/history.md), outside of the replicated state.
 ///
 /// Every server derives entries from the records that it applies, and keeps them in a file of its own. The leader adds
-/// what is in no record: problems, last words, purges, and that it leads. It sends these to the other servers once. A
+/// what is in no record: problems, last words, orders, and that it leads. It sends these to the other servers once. A
 /// server may miss entries while it is away, so a reader gets the merged answers of all.
 struct TimelineService: Service {
   /// The index up to which the state has been scanned, and the `Replica.epoch` of that state; nil at first.
@@ -74,15 +74,11 @@ struct TimelineService: Service {
     scanDue = nil
     isScanning = true
     core.offLoop("timeline", in: .bulk) {
-      TimelineScan.of(changes.records, in: state, after: index)
+      TimelineScan.of(changes, in: state, after: index)
     } then: { server, scan, effects in
       server.timeline.isScanning = false
       server.timeline.write(scan.entries, &server.core)
       server.timeline.askForLastWords(of: scan.crashes, &server.core, &effects)
-      var purges = TimelineScan(after: 0)
-      for job in changes.purged { purges.add(purged: job, at: server.core.now.wall) }
-      // A purge has no time of its own, so a server that catches up with the log must not record it.
-      if server.timeline.leadership != nil { server.timeline.share(purges.entries, &server.core, &effects) }
     }
   }
 
@@ -130,7 +126,6 @@ struct TimelineService: Service {
     guard core.configuration.timelineStore != nil else { return }
     if scanDue == nil { scanDue = core.now.instant }
     guard leadership == nil else { return }
-    core.replica.watches.forgetPurges()
     let term = core.region.raft.term
     let now = core.now.wall.unixMilliseconds
     leadership = Leadership(term: term, watch: Self.watch(from: now))
@@ -215,8 +210,8 @@ struct TimelineService: Service {
   }
 
   /// Stores entries here and on the other servers.
-  private mutating func share(_ entries: [TimelineEntry], _ core: inout ServerCore, _ effects: inout Effects) {
-    guard !entries.isEmpty else { return }
+  mutating func share(_ entries: [TimelineEntry], _ core: inout ServerCore, _ effects: inout Effects) {
+    guard !entries.isEmpty, core.configuration.timelineStore != nil else { return }
     write(entries, &core)
     var exchange = TimelineExchange()
     exchange.entries = entries
@@ -273,4 +268,20 @@ extension TimelineScan {
     }
     return scan
   }
+}
+
+extension ServerCore {
+  /// Adds what the leader has carried out to the timeline, after this turn.
+  mutating func tell(_ entry: TimelineEntry) {
+    offLoop("timeline", in: .replies) {
+      entry
+    } then: { server, entry, effects in
+      server.timeline.share([entry], &server.core, &effects)
+    }
+  }
+}
+
+extension HostVolume {
+  /// The job in whose history its fate stands. A volume without an application stands for itself.
+  var historyKey: JobKey { JobKey(namespace: config.namespace, id: application.isEmpty ? config.name : application) }
 }

@@ -344,6 +344,9 @@ struct VolumeDataService: Service {
     let (action, id) = (entry.change.action.rawValue, entry.change.volumeID)
     if activity.failure.isEmpty {
       effects.log.log(.info, "nomad.volumes", "finished", ["action": action, "volume_id": id, "result": activity.text])
+      if case .running(let operation) = entry.stage {
+        for told in operation.plan.timelineEntries(of: entry.change, by: entry.author, core) { core.tell(told) }
+      }
     } else {
       effects.log.log(
         .error, "nomad.volumes", "failed", ["action": action, "volume_id": id, "error": activity.failure])

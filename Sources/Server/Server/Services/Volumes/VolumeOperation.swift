@@ -35,7 +35,7 @@ struct VolumeOperation {
   }
 
   private(set) var activity: VolumeActivity
-  private var plan: VolumePlan
+  private(set) var plan: VolumePlan
   private let origin: StateOrigin
   private let began: WallTime
   private let isManual: Bool

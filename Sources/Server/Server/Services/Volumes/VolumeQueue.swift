@@ -130,7 +130,10 @@ struct VolumeQueue {
     var activity = VolumeActivity()
     activity.id = random.uuid()
     activity.change = change
-    activity.text = "Waiting for earlier work"
+    let ahead: VolumeChange? = earlier.first.map { entries[$0].change }
+    activity.text =
+      ahead.map { "Waiting for the \($0.action.rawValue) of " + ($0.volumeID.isEmpty ? "the repository" : $0.volumeID) }
+      ?? "Waiting for earlier work"
     entries.append(Entry(activity: activity, node: node, isManual: isManual))
     return activity.id
   }

@@ -1,5 +1,7 @@
 import ACL
 import Base
+import Diagnostics
+import History
 import JobRules
 import RPC
 import Raft
@@ -32,6 +34,8 @@ struct VolumeService: Service {
     /// Whether the caller may read the volume, and so learn which allocations use it.
     var showsUsers = true
     var stage = Stage.calling
+    /// Who has asked for a deletion.
+    var author: String = ""
     /// Those who have asked for the same new volume meanwhile, and share the outcome.
     var repeaters: [CallerID] = []
   }
@@ -108,6 +112,7 @@ struct VolumeService: Service {
     else { throw RequestError.refused("no such volume: \(wanted.volumeID)") }
     var operation = Operation(caller: request.caller, method: request.method, volume: volume, isForced: wanted.isForced)
     operation.volume.config.isErased = wanted.erases
+    operation.author = core.author(query.caller).name
     operation.showsUsers = query.caller.rights.allows(.hostVolumeRead, in: volume.config.namespace)
     try begin(operation, &planning, &core, &effects)
   }
@@ -355,7 +360,11 @@ struct VolumeService: Service {
       return fail(number, error.text, &core, &effects)
     }
     core.recordChange(to: [.namespaceUse(namespace)])
-    if isDeletion { deletedIDs.append(volume.config.id) }
+    if isDeletion {
+      deletedIDs.append(volume.config.id)
+      let text: String = "had its volume \(volume.config.name) \(volume.config.isErased ? "erased" : "deleted")"
+      core.tell(TimelineEntry(text, of: volume.historyKey, by: operation.author, at: core.now.wall))
+    }
     if deletedIDs.count > Self.operationsMax { deletedIDs.removeFirst() }
     operations[number]?.stage = .writing(core.region.raft.lastLogIndex)
   }
