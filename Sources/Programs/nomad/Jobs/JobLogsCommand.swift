@@ -85,7 +85,7 @@ struct JobLogsCommand {
   }
 
   /// A misspelt name must not look like a quiet night. Any version that the servers keep may have had it.
-  private static func requireNames(of match: JobLookup.Match, _ flags: Flags) throws(ClientError) {
+  private static func requireNames(of match: JobLookup.Match, _ flags: CommandFlags) throws(ClientError) {
     guard !match.isGone, flags.isGiven(.group) || flags.isGiven(.task) else { return }
     let groups = try match.client.get(match.path + "/versions", as: JobVersionsView.self).versions.flatMap(\.taskGroups)
     for (flag, names) in [(FlagName.group, groups.map(\.name)), (.task, groups.flatMap(\.tasks).map(\.name))]
