@@ -10,7 +10,7 @@ License: MIT
 AutoReqProv: no
 Requires: glibc >= 2.34, systemd, tzdata, util-linux
 Recommends: bsdtar, ca-certificates, containernetworking-plugins, curl, iptables-nft
-Recommends: iproute, nftables, restic, rsync, wireguard-tools, xfsprogs
+Recommends: iproute, nftables, restic >= 0.14, rsync, wireguard-tools, xfsprogs
 Suggests: git-core, podman, runc
 Conflicts: nomad
 

@@ -57,7 +57,7 @@ public struct VolumeBackupObservations: Sendable {
     let last = history.snapshots.first
     if history.kind != .state, !history.isExcluded {
       summary.count += 1
-      if let time = last?.time.unixMilliseconds {
+      if let time = last?.currentAt.unixMilliseconds {
         summary.at = summary.at == 0 ? time : min(summary.at, time)
       } else {
         summary.missing += 1
@@ -160,9 +160,10 @@ public struct VolumeBackupObservations: Sendable {
 
   private static func lost(_ history: VolumeHistory, on node: Node?, last: VolumeSnapshot) -> Diagnostic {
     var diagnostic = diagnostic(.volumeLost, .error, history, "Its host is \(node == nil ? "gone" : "down").")
-    diagnostic.cause = "Its last backup is from \(GoTime(unixSeconds: last.time.unixSeconds).text ?? "")"
-    if let lostAt = node?.statusUpdatedAt, lostAt >= last.time.unixSeconds {
-      diagnostic.cause += ", \(GoDuration.text(.seconds(lostAt - last.time.unixSeconds))) before the host went down"
+    diagnostic.cause = "Its last backup is from \(GoTime(unixSeconds: last.currentAt.unixSeconds).text ?? "")"
+    if let lostAt = node?.statusUpdatedAt, lostAt >= last.currentAt.unixSeconds {
+      diagnostic.cause +=
+        ", \(GoDuration.text(.seconds(lostAt - last.currentAt.unixSeconds))) before the host went down"
     }
     diagnostic.cause += "."
     let words = "volume restore -node HOST" + (history.volume.config.plugin == "mkdir" ? "" : " -name NAME")

@@ -16,15 +16,23 @@ final class ServerRestic: RepositoryTool {
   private let isClosed = Atomic(false)
   private let region: String
   private let directory: String
+  /// Closing it closes this one too.
+  private let parent: ServerRestic?
 
-  /// The blobs of images pass through `directory`.
-  init(region: String, directory: String) {
+  /// restic's cache lies in `directory`, and the blobs of images pass through it.
+  init(region: String, directory: String, parent: ServerRestic? = nil) {
     self.region = region
     self.directory = directory
+    self.parent = parent
   }
 
-  /// Interrupts restic because the agent is stopping.
+  /// Interrupts restic for good.
   func close() { isClosed.store(true, ordering: .relaxed) }
+
+  func interruptible() -> (tool: any RepositoryTool, interrupt: @Sendable () -> Void) {
+    let tool: ServerRestic = ServerRestic(region: region, directory: directory, parent: self)
+    return (tool, { tool.close() })
+  }
 
   func open(_ repository: BackupRepository, for origin: StateOrigin) throws -> BackupRepository {
     var opened = try repository.opened { try restic($0).open(creating: true) }
@@ -76,8 +84,10 @@ final class ServerRestic: RepositoryTool {
 
   private func restic(_ repository: BackupRepository) throws -> Restic {
     let limit = Loop.monotonicNow() + .hours(6)
-    return try Restic(repository) {
-      if self.isClosed.load(ordering: .relaxed) { throw SpoolError("the agent is stopping") }
+    return try Restic(repository, cache: ResticCache(at: directory + "/restic")) {
+      if self.isClosed.load(ordering: .relaxed) || self.parent?.isClosed.load(ordering: .relaxed) == true {
+        throw SpoolError("restic was interrupted")
+      }
       if Loop.monotonicNow() > limit { throw SpoolError("restic has not ended in six hours; check the repository") }
     }
   }

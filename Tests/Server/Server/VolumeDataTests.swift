@@ -69,6 +69,19 @@ import Workload
     #expect(history.due(in: repository) == snapshot(hour: 7).time)
   }
 
+  @Test func `one slow backup does not lengthen the interval, but two of three do, and so does the size`() {
+    var history = VolumeHistory()
+    func minutes(afterPause milliseconds: Int64, bytes: Int64 = 42 << 20) -> Double {
+      var cost = BackupCost()
+      cost.pause = .milliseconds(milliseconds)
+      cost.copiedBytes = bytes
+      history.note(cost)
+      return history.affordableInterval.seconds / 60
+    }
+    #expect([4500, 300, 300, 4500, 4500, 300, 300].map { minutes(afterPause: $0) } == [5, 5, 5, 5, 38, 38, 5])
+    #expect(minutes(afterPause: 300, bytes: 20 << 30) == 360)
+  }
+
   @Test func `a copy with later writes is reported until it is deleted`() {
     var (history, copy, node) = (VolumeHistory(), AbandonedCopy(), Node())
     history.volume.config.id = "aaaaaaaa-2222-4333-8444-555555555555"

@@ -34,12 +34,16 @@ extension ProgramCall {
 /// The commands of restic 0.14 and later. All of them block.
 public struct Restic {
   private let repository: BackupRepository
-  private let check: () throws -> Void
+  private let cache: ResticCache
+  private var check: () throws -> Void
+  /// As in `[0, 18, 1]`.
+  private let version: [Int]
 
-  /// restic is interrupted as soon as `check` throws. Throws if restic is not installed, or if this user cannot
-  /// share the repository with the clients.
-  public init(_ repository: BackupRepository, check: @escaping () throws -> Void) throws {
+  /// restic is interrupted as soon as `check` throws. Throws if restic is not installed or too old, or if this user
+  /// cannot share the repository with the clients.
+  public init(_ repository: BackupRepository, cache: ResticCache, check: @escaping () throws -> Void) throws {
     try ProgramCall.require("restic")
+    version = try Self.installedVersion(check: check)
     // restic makes its files readable only for their owner, and clients run it as root.
     if repository.location.hasPrefix("/"), geteuid() != 0 {
       throw VolumeFailure(
@@ -47,7 +51,18 @@ public struct Restic {
           + "sftp:USER@HOST:PATH, or use rest: or s3:")
     }
     self.repository = repository
+    self.cache = cache
     self.check = check
+  }
+
+  /// restic before 0.14 cannot open the repositories that later ones make.
+  private static func installedVersion(check: () throws -> Void) throws -> [Int] {
+    let call: ProgramCall = try ProgramCall(tool: ["restic", "version"], check: check)
+    guard call.isSuccess else { throw VolumeFailure("restic does not run (\(call.reason.prefix(300))); reinstall it") }
+    let text: Substring = (call.lastLine ?? "").drop { !$0.isNumber }.prefix { $0.isNumber || $0 == "." }
+    let version: [Int] = text.split(separator: ".").compactMap { Int($0) }
+    guard version.lexicographicallyPrecedes([0, 14]) else { return version }
+    throw VolumeFailure("restic \(text) is too old; install version 0.14 or later from restic.net")
   }
 
   /// The repository's ID. With `creating`, a missing repository is made; restic never replaces one.
@@ -114,7 +129,8 @@ public struct Restic {
     let memory = try MemoryFile([])
     defer { withExtendedLifetime(memory) {} }
     let file = memory.descriptor
-    let bounded = try Restic(repository) {
+    var bounded: Restic = self
+    bounded.check = {
       try check()
       if lseek(file, 0, SEEK_CUR) > limit.bytes { throw VolumeFailure(limit.failure) }
     }
@@ -178,18 +194,21 @@ public struct Restic {
   }
 
   /// Saves a directory that is being written to, and returns the ID of a snapshot that is good only as a parent.
-  func saveUnfinished(_ path: String) throws -> String {
-    let words = ["backup", "--json", "--quiet", "--force", "--host", Self.unfinishedHost, path]
-    return try Self.snapshotID(in: run(words, mayMissFiles: true))
+  func saveUnfinished(_ path: String) throws -> String { try saveLive(["--host", Self.unfinishedHost, path]).id }
+
+  /// Saves a directory that may change meanwhile. `isWhole` is false if a file has vanished or could not be read.
+  func saveLive(_ arguments: [String]) throws -> (id: String, isWhole: Bool) {
+    let call: ProgramCall = try run(["backup", "--json", "--quiet", "--force"] + arguments, mayMissFiles: true)
+    return (try Self.snapshotID(in: call), call.isSuccess)
   }
 
   private static let unfinishedHost = "unfinished"
 
-  /// Reads a snapshot back.
+  /// Reads a snapshot back. Its files' content always comes from the repository, and the rest may be in the cache.
   func verify(_ id: String) throws { try requireSuccess(attempt(["dump", "--no-lock", id, "/"], output: -1)) }
 
-  private static func snapshotID(in output: String) throws -> String {
-    guard let summary = output.split(separator: "\n").last(where: { $0.contains(#""snapshot_id""#) }),
+  private static func snapshotID(in call: ProgramCall) throws -> String {
+    guard let summary = call.errors.split(separator: "\n").last(where: { $0.contains(#""snapshot_id""#) }),
       let id = try JSONValue(parsing: Array(summary.drop { $0 != "{" }.utf8))["snapshot_id"]?.string
     else { throw VolumeFailure("restic has named no snapshot; install version 0.14 or later") }
     return id
@@ -201,7 +220,7 @@ public struct Restic {
   ///
   /// If this restic writes the holes of sparse files, `requireRoom` first gets the size of all files in bytes.
   func restore(_ id: String, into directory: String, requireRoom: (Int64) throws -> Void) throws {
-    let sparse = try run(["restore", "--help"]).contains("--sparse") ? ["--sparse"] : []
+    let sparse = version.lexicographicallyPrecedes([0, 15]) ? [] : ["--sparse"]
     if sparse.isEmpty {
       let printed = try output(of: ["stats", "--no-lock", "--quiet", "--json", "--", id], within: .minutes(10))
       try requireRoom(JSONValue(parsing: Array(printed.drop { $0 != UInt8(ascii: "{") }))["total_size"]?.integer ?? 0)
@@ -210,7 +229,7 @@ public struct Restic {
   }
 
   @discardableResult
-  private func run(_ arguments: [String], input: Int32 = -1, mayMissFiles: Bool = false) throws -> String {
+  private func run(_ arguments: [String], input: Int32 = -1, mayMissFiles: Bool = false) throws -> ProgramCall {
     var result = try attempt(arguments, input: input)
     // `unlock` removes only the locks of processes that have ended.
     if !result.isSuccess, result.errors.contains("already locked"), try attempt(["unlock"]).isSuccess {
@@ -218,7 +237,7 @@ public struct Restic {
       result = try attempt(arguments, input: input)
     }
     if !mayMissFiles || result.exitCode != 3 { try requireSuccess(result) }
-    return result.errors
+    return result
   }
 
   /// Since 0.17, restic prints the cause of a failure, and then keeps trying for a quarter of an hour.
@@ -233,9 +252,11 @@ public struct Restic {
       ["RESTIC_REPOSITORY=" + repository.location, "RESTIC_PASSWORD=" + repository.password]
       + ["RESTIC_REPOSITORY_FILE=", "RESTIC_PASSWORD_FILE=", "RESTIC_PASSWORD_COMMAND="]
       + repository.credentials.map { "\($0.name)=\($0.value)" }
-    let run = try ProgramCall(
-      tool: ["restic", "--no-cache"] + arguments, environment: environment, input: input, output: output,
-      isHopeless: isHopeless, check: check)
+    let run: ProgramCall = try cache.use { options in
+      try ProgramCall(
+        tool: ["restic"] + options + arguments, environment: environment, input: input, output: output,
+        isHopeless: isHopeless, check: check)
+    }
     guard run.exitCode == nil else { return run }
     let remedy = "check its address, its credentials and the network"
     guard var cause = run.lastLine else { throw VolumeFailure("the repository does not answer; \(remedy)") }
@@ -258,6 +279,7 @@ public struct Restic {
       ("already locked", "another restic has locked the repository; wait, or run 'restic unlock --remove-all'"),
       ("no matching ID", "the snapshot has left the repository; 'nomad volume backup status' lists the others"),
       ("not found in snapshot", "the snapshot has no such path; 'nomad volume backup ls' lists its files"),
+      ("unsupported repository version", "restic is too old for this repository; install a later version"),
       ("no space left", "restic has run out of disk space; free some, or keep fewer snapshots"),
     ]
     if let cause = known.first(where: { run.errors.contains($0.0) }) { throw VolumeFailure(cause.1) }

@@ -6,14 +6,17 @@ import Workload
 
 /// Brings one volume into the repository as it was at one instant. Blocks.
 ///
-/// Call `prepare` and `catchUp` while the tasks run, `complete` while they are paused, and then `upload`. If one of
-/// these throws `OutOfRoom`, begin again: the capture has dropped its copy, and goes on to its next method.
+/// Call `prepare` and `catchUp` while the tasks run, `complete` while they are paused if it `needsPause`, and then
+/// `confirm` and `upload`. If one of these throws `Retry`, begin again: the capture goes on to its next method.
 final class VolumeCapture {
   /// The last method never throws this.
-  struct OutOfRoom: Error {}
+  struct Retry: Error {}
 
   /// In the order of preference.
   private enum Method {
+    /// restic reads a volume that nobody is writing to, and afterwards it must still be the same. restic records
+    /// inodes and ctimes, so only these snapshots share the records of unchanged directories; each copy has new ones.
+    case quiet
     /// A copy that shares its blocks with the volume, and so needs room only for what is overwritten meanwhile.
     case clone
     case copy
@@ -28,27 +31,43 @@ final class VolumeCapture {
   private let scratch: VolumeScratch
   private let repository: BackupRepository
   private let source: (writable: String, view: String)
-  private var method = Method.clone
+  private var method = Method.quiet
   private var hasCopy = false
   private var measured = VolumeSnapshot()
-  /// For `direct`: the result of the latest pass.
+  /// For `quiet` and `direct`: the result of the latest pass.
   private var snapshotID = ""
+  /// The snapshots that `quiet` has made.
+  private var attempts: [String] = []
+
+  /// The least time without a change for `quiet`, and how many bytes ask for a second more. The longer restic reads,
+  /// the likelier is a write that makes it all in vain.
+  private static let quietSeconds: Int64 = 10, bytesPerQuietSecond: Int64 = 5_000_000
 
   init(_ volume: HostVolumeConfig, _ scratch: VolumeScratch, _ repository: BackupRepository) throws {
     self.volume = volume
     self.scratch = scratch
     self.repository = repository
     source = try scratch.openSource(volume.path)
-    if try !clonesInImage && !rsync.canClone(from: source.view) { method = .copy }
   }
+
+  var needsPause: Bool { method != .quiet }
 
   func prepare() throws {
     dropCopy()
     measured = try rsync.measure(source.view)
-    while try !hasRoom(for: method == .copy ? measured.bytes : 0) { fallBack() }
+    let found: TreeFingerprint = TreeFingerprint(of: source.view)
+    if found.wasQuiet(forSeconds: 2, before: measured.time) { measured.fingerprint = found.digest }
+    let wanted: Int64 = max(Self.quietSeconds, measured.bytes / Self.bytesPerQuietSecond)
+    if method == .quiet, !found.wasQuiet(forSeconds: wanted, before: measured.time) { try fallBack() }
+    while try !hasRoom(for: method == .copy ? measured.bytes : 0) { try fallBack() }
     VolumePlugins.makeDirectories(parent)
-    hasCopy = method != .direct
+    hasCopy = !readsVolume
     switch method {
+    case .quiet:
+      let saved: (id: String, isWhole: Bool) = try restic(check).saveLive(arguments)
+      snapshotID = saved.id
+      attempts.append(saved.id)
+      if !saved.isWhole { measured.fingerprint = "" }
     case .clone: try rsync.clone(from: origin, to: copy)
     case .copy: try rsync.copy(.live, from: origin, to: copy, since: measured.time)
     case .direct: snapshotID = try restic(check).saveUnfinished("data")
@@ -61,7 +80,7 @@ final class VolumeCapture {
     let later = try rsync.markTime(in: source.view)
     switch Result(catching: { try rsync.copy(.changed, from: origin, to: copy, since: measured.time) }) {
     case .success: measured.time = later
-    case .failure(let error): if error is OutOfRoom { throw error }
+    case .failure(let error): if error is Retry { throw error }
     }
   }
 
@@ -81,11 +100,27 @@ final class VolumeCapture {
     snapshotID = try restic(hurried.check).save(arguments, after: snapshotID, verifies: false).id
   }
 
+  /// A volume that has not changed from `prepare` until now was the same during the others' pause.
+  func confirm() throws {
+    guard method == .quiet,
+      measured.fingerprint.isEmpty || TreeFingerprint(of: source.view).digest != measured.fingerprint
+    else { return }
+    try fallBack()
+    throw Retry()
+  }
+
   func upload(verifies: Bool) throws -> VolumeSnapshot {
     var snapshot = VolumeSnapshot()
-    snapshot.id = method == .direct ? snapshotID : try restic(check).save(arguments, verifies: false).id
+    snapshot.id = readsVolume ? snapshotID : try restic(check).save(arguments, verifies: false).id
     dropCopy()
-    if verifies { try restic(check).verify(snapshot.id) }
+    if verifies {
+      // The lasting cache would hide the loss of an index or of a directory's record.
+      try ResticCache.temporary(in: scratch.path) {
+        try Restic(repository, cache: $0, check: check).verify(snapshot.id)
+      }
+    }
+    snapshot.fingerprint = measured.fingerprint
+    snapshot.discarded = attempts.filter { $0 != snapshot.id }
     snapshot.isVerified = verifies
     snapshot.bytes = measured.bytes
     return snapshot
@@ -103,15 +138,16 @@ final class VolumeCapture {
   func checkRoom() throws {
     guard hasCopy, try !hasRoom(for: 0) else { return }
     dropCopy()
-    fallBack()
-    throw OutOfRoom()
+    try fallBack()
+    throw Retry()
   }
 
   private var image: VolumeImage { scratch.directories.image }
   private var isInImage: Bool { source.writable == image.data }
   private var clonesInImage: Bool { method == .clone && isInImage }
+  private var readsVolume: Bool { method == .quiet || method == .direct }
   /// Holds the `data` that restic reads.
-  private var parent: String { clonesInImage ? image.clones : scratch.path + (method == .direct ? "/view" : "") }
+  private var parent: String { clonesInImage ? image.clones : scratch.path + (readsVolume ? "/view" : "") }
   private var origin: String { clonesInImage ? source.writable : source.view }
   private var copy: String { parent + "/data" }
   private var rsync: Rsync { Rsync(scratch: scratch.path, check: check) }
@@ -119,7 +155,7 @@ final class VolumeCapture {
 
   private func restic(_ check: @escaping () throws -> Void) throws -> Restic {
     try VolumeScratch.enter(parent)
-    return try Restic(repository, check: check)
+    return try Restic(repository, cache: scratch.directories.resticCache, check: check)
   }
 
   private func check() throws {
@@ -129,12 +165,15 @@ final class VolumeCapture {
   }
 
   private func hasRoom(for bytes: Int64) throws -> Bool {
-    guard clonesInImage else { return try method == .direct || scratch.room.fits(bytes) }
+    guard clonesInImage else { return try readsVolume || scratch.room.fits(bytes) }
     let margin = min(max(64 << 20, (image.capacity ?? 0) / 16), 1 << 30)
     return try DiskRoom(path: image.mountPoint).freeBytes() >= margin
   }
 
-  private func fallBack() { method = clonesInImage ? .copy : .direct }
+  private func fallBack() throws {
+    guard method == .quiet else { return method = clonesInImage ? .copy : .direct }
+    method = try isInImage || rsync.canClone(from: source.view) ? .clone : .copy
+  }
 
   /// It looks in both places, because a tool may have written on after an earlier call.
   private func dropCopy() {

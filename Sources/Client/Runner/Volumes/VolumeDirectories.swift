@@ -12,6 +12,8 @@ struct VolumeDirectories: Sendable {
 
   static func work(in parent: String) -> String { parent + "/.work" }
 
+  /// Shared by all volumes. It lies outside `work`, which is swept.
+  var resticCache: ResticCache { ResticCache(at: parent + "/.restic") }
   var home: String { "\(parent)/\(id)" }
   /// Takes the place of `home` for a volume with a capacity. No task can make a directory of this name.
   var image: VolumeImage { VolumeImage(directory: home + ".xfs") }

@@ -85,6 +85,10 @@ public struct VolumeWorker {
         others.append(try VolumeScratch(own, check: Self.requireAgent))
       }
       return try backUp(zip(order.volumes, [scratch] + others).map { try VolumeCapture($0, $1, order.repository) })
+    case .measure where !order.snapshot.fingerprint.isEmpty:
+      var found: VolumeSnapshot = VolumeSnapshot()
+      found.fingerprint = TreeFingerprint(of: try scratch.openSource(order.volume.path).view).digest
+      return [found]
     case .measure: return [try sender.measure(scratch.openSource(order.volume.path).view)]
     case .send:
       let source = try scratch.openSource(order.volume.path)
@@ -109,29 +113,35 @@ public struct VolumeWorker {
 
   /// Saves the volumes as they are during one pause.
   private func backUp(_ captures: [VolumeCapture]) throws -> [VolumeSnapshot] {
-    try Restic(order.repository, check: Self.requireAgent).requireSameRepository()
+    try Restic(order.repository, cache: directories.resticCache, check: Self.requireAgent).requireSameRepository()
     for capture in captures { capture.checkOthers = { for other in captures { try other.checkRoom() } } }
-    // Each repetition has used up one of a capture's three methods.
+    // Each repetition has used up one of a capture's four methods.
     while true {
       do {
         try ControlGroup.yieldingToTasks { for capture in captures { try capture.prepare() } }
         for capture in captures { try capture.catchUp() }
-        let remedy = captures.map(\.remedy).joined()
-        let pause = try findWriters().freeze(within: order.repository.pauseMax, remedy: remedy) { checkTime in
-          for capture in captures { try capture.complete(checkTime: checkTime) }
-        }
-        guard try Self.ask(.resume).kind == .done else {
-          throw VolumeFailure("a task has started meanwhile; try again")
-        }
+        let pause: Interval = try complete(captures.filter(\.needsPause))
+        for capture in captures { try capture.confirm() }
         return try captures.map { capture in
           var snapshot = try ControlGroup.yieldingToTasks { try capture.upload(verifies: order.snapshot.isVerified) }
           snapshot.pause = pause
           return snapshot
         }
-      } catch is VolumeCapture.OutOfRoom {
+      } catch is VolumeCapture.Retry {
         _ = try Self.ask(.resume)
       }
     }
+  }
+
+  /// Returns how long the tasks were paused.
+  private func complete(_ captures: [VolumeCapture]) throws -> Interval {
+    guard !captures.isEmpty else { return .zero }
+    let remedy: String = captures.map(\.remedy).joined()
+    let pause: Interval = try findWriters().freeze(within: order.repository.pauseMax, remedy: remedy) { checkTime in
+      for capture in captures { try capture.complete(checkTime: checkTime) }
+    }
+    guard try Self.ask(.resume).kind == .done else { throw VolumeFailure("a task has started meanwhile; try again") }
+    return pause
   }
 
   private func findWriters() throws -> Freezer {
@@ -157,11 +167,16 @@ public struct VolumeWorker {
     }
     let parent = image?.mountPoint ?? directories.scratch
     if order.verb == .restore {
-      let restic = try Restic(order.repository, check: rsync.check)
-      try restic.requireSameRepository()
-      try restic.restore(order.snapshot.id, into: parent) { bytes in
-        let purpose = "the volume's copy, whose sparse files restic before 0.15 fills in,"
-        if image == nil, bytes > order.snapshot.bytes { try room.require(bytes, for: purpose) }
+      let restic = try Restic(order.repository, cache: directories.resticCache, check: rsync.check)
+      do {
+        try restic.restore(order.snapshot.id, into: parent) { bytes in
+          let purpose = "the volume's copy, whose sparse files restic before 0.15 fills in,"
+          if image == nil, bytes > order.snapshot.bytes { try room.require(bytes, for: purpose) }
+        }
+      } catch {
+        // A snapshot's ID is a hash, so another repository can only make the restore fail.
+        try restic.requireSameRepository()
+        throw error
       }
     } else if order.verb == .convert {
       let source: String = try scratch.openSource(order.volume.path).view

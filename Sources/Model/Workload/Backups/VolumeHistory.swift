@@ -19,8 +19,17 @@ public struct VolumeSnapshot: Record, Hashable, Sendable {
   public var isManual = false
   /// The version that was released of the job that writes to the volume; nil unless there was exactly one such job.
   public var version: UInt64?
+  /// The volume's `TreeFingerprint`; empty if it was being written to.
+  public var fingerprint: String = ""
+  /// When the volume last had that fingerprint, so that no other snapshot was needed.
+  public var unchangedAt: WallTime?
+  /// Only in a node's answer: the IDs of the snapshots that it has made in vain.
+  public var discarded: [String] = []
 
   public init() {}
+
+  /// The latest time for which it is known to have the volume's data.
+  public var currentAt: WallTime { unchangedAt ?? time }
 
   public mutating func declare(_ field: inout Fields) {
     field("ID", &id)
@@ -31,6 +40,9 @@ public struct VolumeSnapshot: Record, Hashable, Sendable {
     field("IsVerified", &isVerified)
     field("IsManual", &isManual, .sparse)
     field("Version", &version, .sparse)
+    field("Fingerprint", &fingerprint, [.sparse, .hidden])
+    field("UnchangedAt", &unchangedAt, .sparse)
+    field("Discarded", &discarded, [.sparse, .hidden])
   }
 }
 
@@ -89,8 +101,10 @@ public struct VolumeHistory: Record, Hashable, Sendable {
   public var firstNodeID = ""
   /// Only in the history of the servers' state.
   public var findings = RepositoryFindings()
-  /// `BackupCost.interval` of the last backup; zero if that is not known.
+  /// What `note(_:)` has concluded from the last backups; zero if that is not known.
   public var affordableInterval = Interval.zero
+  /// `BackupCost.interval` of the last two backups, with the newest first.
+  private var formerIntervals: [Interval] = []
   /// The oldest first. One that turns out to be unchanged is dropped.
   public var abandonedCopies: [AbandonedCopy] = []
   /// When the volume last went back to a snapshot from before a step of its job, such as a migration.
@@ -128,6 +142,7 @@ public struct VolumeHistory: Record, Hashable, Sendable {
     field("FirstNodeID", &firstNodeID, [.sparse, .hidden])
     field("Findings", &findings, .hidden)
     field("AffordableInterval", &affordableInterval, .sparse)
+    field("FormerIntervals", &formerIntervals, [.sparse, .hidden])
     field("AbandonedCopies", &abandonedCopies, .sparse)
     field("StepsUndoneAt", &stepsUndoneAt, .sparse)
     field("DeletedCopy", &deletedCopy, .sparse)
@@ -142,11 +157,22 @@ public struct VolumeHistory: Record, Hashable, Sendable {
     repository.followsCost && kind != .state && affordableInterval > .zero ? affordableInterval : repository.interval
   }
 
+  /// Sets `affordableInterval`. A busy host can make any one backup slow, so times count by the median of the last
+  /// three. The size counts at once.
+  public mutating func note(_ cost: BackupCost) {
+    var untimed: BackupCost = cost
+    untimed.pause = .zero
+    untimed.duration = .zero
+    let recent: [Interval] = Array(([cost.interval] + formerIntervals).prefix(3))
+    affordableInterval = max(untimed.interval, recent.sorted(by: >).dropFirst().first ?? .zero)
+    formerIntervals = Array(recent.prefix(2))
+  }
+
   /// When the next backup is due; nil if none is. A new volume gets some minutes in which to receive its first data.
   public func due(in repository: BackupRepository) -> WallTime? {
     guard repository.isScheduled, !isExcluded, kind != .deleted else { return nil }
     let first = volume.createTime + min(repository.interval, BackupCost.intervalMin)
-    return max(repository.since, snapshots.first.map { $0.time + interval(in: repository) } ?? first)
+    return max(repository.since, snapshots.first.map { $0.currentAt + interval(in: repository) } ?? first)
   }
 
   /// Adds the newest snapshot, and lets those expire that the retention does not keep. Periods are in UTC, and count

@@ -50,7 +50,8 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   public var companions: [HostVolumeConfig] = []
   /// Only for `backup` and `restore`.
   public var repository = BackupRepository()
-  /// The snapshot to restore, or the result of `measure`. For `backup`, `isVerified` asks to read it back.
+  /// The snapshot to restore, or the result of `measure`. For `backup`, `isVerified` asks to read it back. For
+  /// `measure`, a `fingerprint` asks for nothing but the present one.
   public var snapshot = VolumeSnapshot()
   public var pass = Pass.live
   /// For `write`: output of the other node's rsync, and whether that has ended.

@@ -103,6 +103,7 @@ package final class VolumeSnapshotView: ObjectView {
   package var id: String { json.text("ID") }
   package var timeNanos: Int64 { json.integer("Time") }
   package var bytes: UInt64 { UInt64(clamping: json.integer("Bytes")) }
+  package var currentAtNanos: Int64 { json["UnchangedAt"]?.integer ?? timeNanos }
   package var pauseNanos: Int64 { json.integer("Pause") }
   package var isVerified: Bool { json.flag("IsVerified") }
   package var isManual: Bool { json.flag("IsManual") }

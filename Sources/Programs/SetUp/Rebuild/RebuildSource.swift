@@ -37,13 +37,23 @@ struct RebuildSource {
       repository.credentials[name] = environment(name)
     }
     if let text = repository.error { throw FlagError.misuse(text) }
-    self.repository = try repository.opened { try Restic($0, check: {}).open(creating: false) }
+    self.repository = try Self.withCache { cache in
+      try repository.opened { try Restic($0, cache: cache, check: {}).open(creating: false) }
+    }
     region = flags.ifGiven("region", flags.string) ?? "global"
+  }
+
+  /// The host has no data directory yet, and a rebuild that fails must leave none.
+  private static func withCache<Value>(_ body: (ResticCache) throws -> Value) throws -> Value {
+    try ResticCache.temporary(in: environment("TMPDIR") ?? "/tmp", body)
   }
 
   /// The saved state whose ID begins with `prefix`; without one, the newest of the repository's writer.
   func state(_ prefix: String) throws -> [UInt8] {
-    let restic = try Restic(repository.forState) {}
+    try Self.withCache { try state(prefix, from: Restic(repository.forState, cache: $0) {}) }
+  }
+
+  private func state(_ prefix: String, from restic: Restic) throws -> [UInt8] {
     let states = try restic.snapshots(host: StateOrigin.host(of: region), within: .minutes(10))
     guard !states.isEmpty else {
       throw StartFailure(sentence: "the repository has no state of the region \(region.quoted); name one with --region")
@@ -58,6 +68,12 @@ struct RebuildSource {
 
   /// Gives the local client all images that the repository has. Returns a line for each missing one that a job uses.
   func restoreImages(of state: StateStore, usedBy jobs: [JobView], into client: String) throws -> [String] {
+    try Self.withCache { try restoreImages(of: state, usedBy: jobs, into: client, cache: $0) }
+  }
+
+  private func restoreImages(of state: StateStore, usedBy jobs: [JobView], into client: String, cache: ResticCache)
+    throws -> [String]
+  {
     let images = PushedImage.all(in: state).filter(\.isWellFormed)
     guard !images.isEmpty else { return [] }
     let folder = BlobStore.path(in: ClientStorage.taskRecords(in: client))
@@ -66,7 +82,9 @@ struct RebuildSource {
     if !fileExists(client + "/client-state") {
       _ = try ClientStorage(directory: client).load(machineID: HostSystem.machineID ?? "")
     }
-    let blobs = ResticBlobs(region: region, directory: folder) { [repository] in try Restic(repository.forState) {} }
+    let blobs = ResticBlobs(region: region, directory: folder) { [repository] in
+      try Restic(repository.forState, cache: cache) {}
+    }
     let saved = try blobs.snapshots()
     let live = Set(jobs.map { [$0.namespace, $0.id] })
     let used = Set(PushedImage.used(in: state) { live.contains([$0.namespace, $0.id]) })

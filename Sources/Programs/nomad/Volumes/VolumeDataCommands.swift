@@ -240,6 +240,8 @@ enum VolumeDataCommands {
       let rows = all.enumerated().map { position, snapshot -> [String] in
         let notes = [
           snapshot.version.map { "version \($0)" }, snapshot.isManual ? "by hand" : nil,
+          snapshot.currentAtNanos == snapshot.timeNanos
+            ? nil : "unchanged until " + Timestamp(nanoseconds: snapshot.currentAtNanos).text,
           position < history.snapshots.count ? nil : "before the volume was made anew",
         ]
         return [
@@ -266,7 +268,7 @@ enum VolumeDataCommands {
       let last = history.snapshots.first
       let isAwaited = repository.isScheduled && !list.isReadOnly && !history.isExcluded && history.failure.isEmpty
       let never = isAwaited ? "not yet (scheduled)" : "never"
-      let age = last.map { Timestamp(nanoseconds: $0.timeNanos).age(at: call.system.now()) } ?? never
+      let age = last.map { Timestamp(nanoseconds: $0.currentAtNanos).age(at: call.system.now()) } ?? never
       let remark = history.isExcluded ? " (excluded)" : history.failure.isEmpty ? "" : " (failing)"
       let kind = history.isOrphaned ? "of a deleted namespace" : history.kind
       return [

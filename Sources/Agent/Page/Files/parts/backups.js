@@ -16,7 +16,8 @@ export const historyOf = (all, {ID}) => all?.Volumes.find(each => each.Volume.ID
 export function lastBackup(history) {
   if (!history) return null;
   if (history.IsExcluded) return 'Excluded';
-  return history.Failure ? status('warn', 'Failing') : when(history.Snapshots[0]?.Time) ?? 'None';
+  const [last] = history.Snapshots;
+  return history.Failure ? status('warn', 'Failing') : when(last?.UnchangedAt ?? last?.Time) ?? 'None';
 }
 
 const begin = (volume, body) =>

@@ -1,4 +1,5 @@
 import Base
+import Diagnostics
 import State
 import Wire
 import Workload
@@ -29,6 +30,8 @@ struct BackupSchedule {
   var mayTakeOver: Bool = false
   /// Whether this leader has read the repository since it last tried to take it over.
   private var hasSurveyed: Bool = false
+  /// `StateStore.lastEdit` when volumes were last found unchanged.
+  private var seenEdit: UInt64 = 0
 
   static let upload = VolumeChange(.backup, of: VolumeHistory.stateID)
   static let survey = VolumeChange(.survey, of: VolumeHistory.stateID)
@@ -36,6 +39,8 @@ struct BackupSchedule {
   private static let retryDelay = Interval.minutes(10)
   private static let surveyInterval = Interval.hours(1)
   private static let surveyRetryDelay = Interval.minutes(1)
+  /// While nothing changes, the state is still saved this often. That tells a rebuilt cluster that this one lives.
+  private static let idleInterval: Interval = .minutes(30)
 
   /// The most urgent first. `isBackingUp` defers the upload of the state, so that one serves a whole round of backups.
   mutating func duties(_ catalog: BackupCatalog, isReadOnly: Bool, isBackingUp: Bool, at now: Moment) -> [Duty] {
@@ -82,7 +87,11 @@ struct BackupSchedule {
       let silence: Interval = own.findings.writerSilence
     else { return [] }
     // The state is saved after each round of backups, as often as its own cost allows.
-    let shortest: Interval = histories.map { $0.interval(in: repository) }.min() ?? repository.interval
+    let rounds: [Interval] = histories.map { history in
+      let mayIdle: Bool = repository.followsCost && history.snapshots.first?.fingerprint.isEmpty == false
+      return history.interval(in: repository) + (mayIdle ? Self.idleInterval / 3 : .zero)
+    }
+    let shortest: Interval = rounds.min() ?? repository.interval
     let limit: Interval = max(shortest, repository.followsCost ? own.affordableInterval : .zero, .seconds(20)) * 3
     guard silence >= limit else {
       pauses[Self.survey] = pauses[Self.survey].map { min($0, now + (limit - silence)) }
@@ -97,6 +106,16 @@ struct BackupSchedule {
     if change.action == .takeOver { hasSurveyed = false }
   }
   mutating func handleNewSettings() { pauses = [:] }
+  mutating func handleInterruptedPrune(at now: Instant) { pauses[Self.prune] = now + Self.retryDelay }
+
+  /// Takes the place of `handleEnd` for a backup that has needed no snapshot.
+  mutating func handleUnchanged(_ change: VolumeChange, _ catalog: BackupCatalog, at now: WallTime) {
+    pauses[VolumeChange(.backup, of: change.volumeID)] = nil
+    let saved: WallTime? = catalog.histories().first { $0.kind == .state }?.snapshots.first?.time
+    let edit: UInt64 = catalog.state.lastEdit
+    if edit != seenEdit || saved.map({ now - $0 >= Self.idleInterval }) ?? true { isUploadDue = true }
+    seenEdit = edit
+  }
 
   mutating func handleEnd(of change: VolumeChange, succeeded: Bool, isManual: Bool, at now: Instant) {
     // A duty has no companions until it is queued.
@@ -142,7 +161,7 @@ struct BackupSchedule {
       return false
     }
     // A snapshot from the future means that a clock was wrong.
-    let isMisdated = history.snapshots.first.map { $0.time > now + .hours(1) } ?? false
+    let isMisdated = history.snapshots.first.map { $0.currentAt > now + .hours(1) } ?? false
     return due <= now || isOutdated || isMisdated || !history.failure.isEmpty
   }
 
@@ -175,5 +194,16 @@ struct BackupSchedule {
 
   private static func isOnReadyNode(_ volume: HostVolume, _ state: StateStore) -> Bool {
     volume.node.flatMap(state.node)?.status == Node.ready
+  }
+}
+
+extension StateStore {
+  /// The index of the last change that a rebuild would miss. Some variables are rewritten all the time, and do not count.
+  fileprivate var lastEdit: UInt64 {
+    let reports: [ScopedName] = [IngressObservations.heartbeatVariable, IngressObservations.trafficVariable]
+    let histories: String = OwnTables.histories.key("").name
+    let edited: [VariableRecord] = variables.filter { !reports.contains($0.key) && !$0.key.name.hasPrefix(histories) }
+    let tables: [String] = ["jobs", "namespaces", "host_volumes"] + ACLTableName.allCases.map(\.rawValue)
+    return (edited.map(\.indexes.modify) + tables.map(index(ofTable:))).max() ?? 0
   }
 }

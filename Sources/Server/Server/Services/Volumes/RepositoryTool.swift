@@ -20,6 +20,8 @@ public protocol RepositoryTool: Sendable {
   func read(_ path: String, in snapshot: String, lists: Bool, from repository: BackupRepository) throws -> [UInt8]
   /// Removes snapshots, and the data that only they have needed, from `forVolumes` or `forState`.
   func forget(_ snapshots: [String], in repository: BackupRepository) throws
+  /// A tool like this one, whose methods throw within seconds once `interrupt` is called. That does not block.
+  func interruptible() -> (tool: any RepositoryTool, interrupt: @Sendable () -> Void)
   /// The region's saved images; nil if this tool keeps none.
   func blobs(in repository: BackupRepository) -> (any BlobRepository)?
 }
@@ -31,6 +33,9 @@ extension RepositoryTool {
   {
     throw RequestError.unsupported("restic here")
   }
+
+  /// For a tool that never waits.
+  public func interruptible() -> (tool: any RepositoryTool, interrupt: @Sendable () -> Void) { (self, {}) }
 
   /// Keeps no images.
   public func blobs(in repository: BackupRepository) -> (any BlobRepository)? { nil }

@@ -340,6 +340,11 @@ struct VolumeDataService: Service {
   }
 
   private mutating func end(_ entry: inout VolumeQueue.Entry, _ core: inout ServerCore, _ effects: inout Effects) {
+    if entry.change.action == .prune, entry.isCancelled, !entry.activity.failure.isEmpty {
+      entry.activity.failure = ""
+      entry.activity.text = "It has made way for a restore, and is repeated later."
+      schedule.handleInterruptedPrune(at: core.now.instant)
+    }
     let activity = entry.activity
     let (action, id) = (entry.change.action.rawValue, entry.change.volumeID)
     if activity.failure.isEmpty {
@@ -353,8 +358,12 @@ struct VolumeDataService: Service {
         effects.log.log(.error, "nomad.volumes", "cannot record a failure", ["error": RequestError(error).text])
       }
     }
-    schedule.handleEnd(
-      of: entry.change, succeeded: activity.failure.isEmpty, isManual: entry.isManual, at: core.now.instant)
+    if case .running(let operation) = entry.stage, operation.isUnchanged, activity.failure.isEmpty {
+      schedule.handleUnchanged(entry.change, BackupCatalog(core.replica.state), at: core.now.wall)
+    } else {
+      schedule.handleEnd(
+        of: entry.change, succeeded: activity.failure.isEmpty, isManual: entry.isManual, at: core.now.instant)
+    }
     if entry.change.action == .restore { checkDue = core.now.instant + .milliseconds(100) }
     entry.stage = .ending(lastWrite: core.region.raft.lastLogIndex)
   }

@@ -51,6 +51,10 @@ struct VolumeOperation {
   private var imageFailure: String?
   private var isWithheld = false
   private var remarks: [String] = []
+  /// How many volumes `compare` has found to be as in their newest snapshots.
+  private var unchangedCount: Int = 0
+  /// Ends the restic of a prune.
+  private var interrupt: (@Sendable () -> Void)?
 
   /// How long it waits for tasks to stop, and for its turn. A node keeps an unfinished copy a little longer.
   private static let stopTimeout = Interval.minutes(15)
@@ -65,7 +69,11 @@ struct VolumeOperation {
     self.plan = plan
     self.origin = origin
     began = now
+    if !isManual { self.plan.compareFirst(at: now) }
   }
+
+  /// The backup has needed no new snapshot.
+  var isUnchanged: Bool { unchangedCount == plan.parts.count }
 
   /// Tells the calls of each step and volume from all others.
   private var turn: Int { position * VolumeChange.volumesMax + part }
@@ -83,6 +91,8 @@ struct VolumeOperation {
   mutating func advance(
     isCancelled: Bool, _ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
   ) {
+    // A prune ends only when its restic has, which may delete files until then.
+    if isCancelled { interrupt?() }
     do {
       if isCancelled, plan.steps.dropFirst(position + 1).contains(.adopt) {
         throw RequestError.refused("the \(activity.change.action.rawValue) was cancelled by a later one")
@@ -116,6 +126,7 @@ struct VolumeOperation {
 
   /// Tells the nodes to stop. A worker that does not hear this ends when it is no longer polled.
   func cancel(_ core: inout ServerCore, _ effects: inout Effects) {
+    interrupt?()
     for order in exchange.cancellations {
       guard let node = try? NodeID(order.nodeID) else { continue }
       NodeCall.volumeWork.send(order, to: node, &core, &effects) { _, _, _ in }
@@ -159,6 +170,7 @@ struct VolumeOperation {
       return work([.backup], "Backing up")
     case .probeFromLeader, .probeFromTarget: return probe(fromLeader: step == .probeFromLeader, &core)
     case .awaitTurn: return .turn(until: core.now.instant + Self.stopTimeout, askAt: core.now.instant)
+    case .compare: return unchangedCount < part ? .tool(.success(.done)) : work([.measure], "Looking for changes")
     case .measure, .confirm: return work([.measure], "Measuring")
     case .restore: return work([.restore], "Fetching snapshot \(plan[part].snapshot.id.prefix(8))")
     case .copy(.live):
@@ -265,9 +277,15 @@ struct VolumeOperation {
     activity.text = "Removing old snapshots"
     let histories = BackupCatalog(core.replica.state).histories()
     let state = core.replica.state
-    return try runTool(&core) { tool, repository, origin in
+    let own: (tool: any RepositoryTool, interrupt: @Sendable () -> Void)? =
+      core.configuration.repositoryTool?.interruptible()
+    interrupt = own?.interrupt
+    // A node may have named a snapshot as discarded that is not its own.
+    let kept: Set<Substring> = Set(histories.flatMap(\.snapshots).map { $0.id.prefix(8) })
+    let expired: [String] = histories.filter { $0.kind != .state }.flatMap(\.expired)
+    return try runTool(&core, with: own?.tool) { tool, repository, origin in
       try origin.claim(after: tool.states(of: origin, in: repository))
-      try tool.forget(histories.filter { $0.kind != .state }.flatMap(\.expired), in: repository.forVolumes)
+      try tool.forget(expired.filter { !kept.contains($0.prefix(8)) }, in: repository.forVolumes)
       let blobs = try tool.blobs(in: repository).map { try ImageBackup.obsoleteSnapshots(in: $0, state) } ?? []
       try tool.forget(histories.filter { $0.kind == .state }.flatMap(\.expired) + blobs, in: repository.forState)
       return .done
@@ -308,10 +326,10 @@ struct VolumeOperation {
   }
 
   private func runTool(
-    _ core: inout ServerCore,
+    _ core: inout ServerCore, with own: (any RepositoryTool)? = nil,
     _ body: @escaping @Sendable (any RepositoryTool, BackupRepository, StateOrigin) throws -> ToolOutcome
   ) throws -> Wait {
-    guard let tool = core.configuration.repositoryTool else { throw RequestError.unsupported("restic here") }
+    guard let tool = own ?? core.configuration.repositoryTool else { throw RequestError.unsupported("restic here") }
     core.offLoop("repository", in: .backups) { [repository = plan.repository, origin] in
       Result { try body(tool, repository, origin) }
     } then: { [id = activity.id] server, result, _ in
@@ -455,6 +473,12 @@ struct VolumeOperation {
     }
     switch step {
     case .measure: plan[part].snapshot = reply.result ?? plan[part].snapshot
+    case .compare:
+      if reply.result?.fingerprint == plan[part].snapshot.fingerprint { unchangedCount += 1 }
+      guard isUnchanged else { break }
+      for index in plan.parts.indices { plan[index].history.snapshots[0].unchangedAt = began }
+      plan.steps = [.compare, .record]
+      remarks.append("Nothing has changed since the last snapshot.")
     case .chooseMirror: if case .choice(let choice) = wait { remarks += choice.apply(to: &plan) }
     case .awaitMirror where plan.steps.contains(.handOver): remarks = placeRemarks(core)
     case .adopt:
@@ -483,7 +507,7 @@ struct VolumeOperation {
       plan.history.findings.writer = origin.writer
       var cost = BackupCost()
       cost.duration = core.now.wall - began
-      plan.history.affordableInterval = cost.interval
+      plan.history.note(cost)
       // The schedule now tries the prune again, and records what that finds.
       if isManual { plan.history.pruneFailure = "" }
     case .survey:
@@ -533,17 +557,24 @@ struct VolumeOperation {
       .reduce(0) { $0 + min(max(0, $1.history.snapshots.first?.bytes ?? 0), 1 << 50) }
     cost.setsOfApplication = count(plan.parts.map(\.target).writers(in: state).flatMap { $0.writtenVolumes(in: state) })
     cost.setsOfCluster = count(state.hostVolumes)
-    for index in plan.parts.indices { plan[index].history.affordableInterval = cost.interval }
+    for index in plan.parts.indices { plan[index].history.note(cost) }
     if pause > .zero { remarks.append("Tasks were paused for \(pause.nanoseconds / 1_000_000) ms.") }
   }
 
   private mutating func add(_ made: VolumeSnapshot, to index: Int) throws {
-    // The ID becomes an argument of restic on the leader.
-    guard (8...64).contains(made.id.utf8.count), made.id.utf8.allSatisfy("0123456789abcdef".utf8.contains) else {
+    // The IDs become arguments of restic on the leader.
+    func isHash(_ text: String) -> Bool {
+      (8...64).contains(text.utf8.count) && text.utf8.allSatisfy("0123456789abcdef".utf8.contains)
+    }
+    guard isHash(made.id) else {
       throw RequestError.refused("restic has named no snapshot; install version 0.14 or later")
     }
     var snapshot = made
     snapshot.time = began
+    snapshot.unchangedAt = nil
+    snapshot.discarded = []
+    if !isHash(made.fingerprint) { snapshot.fingerprint = "" }
+    plan[index].history.expired += made.discarded.filter(isHash).prefix(8)
     snapshot.isManual = isManual
     snapshot.version = versions.indices.contains(index) ? versions[index] : nil
     snapshot.repository = plan.history.kind == .state ? plan.repository.stateID : plan.repository.id

@@ -8,6 +8,8 @@ struct VolumePlan {
   enum Step: Hashable {
     /// Work on the source node.
     case backup, measure, retire
+    /// The source node tells whether the volume still is as in its newest snapshot.
+    case compare
     /// Work on the target node.
     case restore, adopt
     /// The target node gets the images of the volumes' users.
@@ -45,7 +47,7 @@ struct VolumePlan {
     /// Whether the step is taken for one volume after the other, and not once for all.
     var isPerVolume: Bool {
       switch self {
-      case .measure, .copy, .convert, .restore, .retire: true
+      case .measure, .compare, .copy, .convert, .restore, .retire: true
       default: false
       }
     }
@@ -164,6 +166,18 @@ struct VolumePlan {
       // A state that was restored from before a move names a node which no longer has the volume.
       steps = source == target.node ? [] : [.confirm, .retire]
     }
+  }
+
+  /// Lets a scheduled backup end without a request to the repository if no volume has changed. A snapshot is still
+  /// taken at the longest interval, in case a file system does not keep its times.
+  mutating func compareFirst(at now: WallTime) {
+    guard steps.contains(.backup), repository.followsCost, !snapshot.isVerified,
+      let time: WallTime = history.snapshots.first?.time, time <= now, now - time < BackupCost.intervalMax
+    else { return }
+    let newest: [VolumeSnapshot] = parts.filter(\.history.failure.isEmpty).compactMap(\.history.snapshots.first)
+    guard newest.count(where: { $0.time == time && !$0.fingerprint.isEmpty }) == parts.count else { return }
+    for index in parts.indices { self[index].snapshot.fingerprint = newest[index].fingerprint }
+    steps.insert(.compare, at: 0)
   }
 
   /// Plants the bug `commitBeforeAdopt`.

@@ -108,6 +108,12 @@ struct VolumeQueue {
     var activity: VolumeActivity = VolumeActivity()
     (activity.id, activity.change, activity.text) = (restore.id, restore.change, "Continuing under a new leader")
     entries.append(Entry(activity: activity, node: node, isManual: true, author: restore.author))
+    cancelPrune()
+  }
+
+  /// A prune can take hours, and would delete files under a restore. restic may be interrupted at any point of it.
+  private mutating func cancelPrune() {
+    for index in entries.indices where entries[index].change.action == .prune { entries[index].isCancelled = true }
   }
 
   @discardableResult
@@ -123,6 +129,7 @@ struct VolumeQueue {
     for index in earlier where change.isForced && entries[index].turn != nil && entries[index].keepsPlace {
       entries[index].isCancelled = true
     }
+    if change.action == .restore { cancelPrune() }
     if let last = earlier.last, entries[last].serves(change) {
       if isManual { entries[last].isManual = true }
       return entries[last].activity.id

@@ -1,0 +1,35 @@
+import Base
+import Client
+import Crypto
+import Glibc
+
+/// Tells whether anything in a directory has changed, without reading a file. The kernel renews an inode's ctime with
+/// each change of its content, its metadata or its entries, and no task can set that time.
+struct TreeFingerprint {
+  /// Empty if an entry could not be examined.
+  let digest: String
+  private let lastChangeSeconds: Int64
+
+  /// Blocks.
+  init(of directory: String) {
+    let hash: IncrementalSHA256 = IncrementalSHA256()
+    var newest: Int = 0
+    var isComplete: Bool = true
+    FileTree.walk(BytePath(directory)) { _, status, _ in
+      guard let status else { return isComplete = false }
+      let facts: [Int] = [
+        Int(bitPattern: status.st_ino), status.st_ctim.tv_sec, status.st_ctim.tv_nsec, status.st_size,
+      ]
+      hash.add(facts.span.bytes)
+      newest = max(newest, status.st_ctim.tv_sec)
+    }
+    digest = isComplete ? hash.finish()?.hexadecimal ?? "" : ""
+    lastChangeSeconds = Int64(newest)
+  }
+
+  /// Whether nothing had changed for this long before `flush`, the result of `Rsync.markTime`. Only then does the
+  /// digest notice every later write: times are coarse, and a page that is dirty already takes writes without a new one.
+  func wasQuiet(forSeconds seconds: Int64, before flush: WallTime) -> Bool {
+    !digest.isEmpty && lastChangeSeconds < flush.unixSeconds - seconds
+  }
+}
