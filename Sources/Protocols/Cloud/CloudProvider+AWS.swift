@@ -19,6 +19,12 @@ private enum EC2 {
 
   static let metadataVariable = "AWS_EC2_METADATA_SERVICE_ENDPOINT"
 
+  /// The regions that have a domain of their own, by the start of their names.
+  private static let partitions: [String: String] = [
+    "cn-": "amazonaws.com.cn", "eusc-": "amazonaws.eu", "us-iso-": "c2s.ic.gov", "us-isob-": "sc2s.sgov.gov",
+    "eu-isoe-": "cloud.adc-e.uk", "us-isof-": "csp.hci.ic.gov",
+  ]
+
   static func list(_ query: CloudQuery, _ access: CloudAccess) throws(CloudFailure) -> CloudProvider.Machines {
     let region = try access.inPlace(of: "region") {
       try query["region"] ?? access.variable("AWS_REGION")
@@ -36,7 +42,9 @@ private enum EC2 {
     if let endpoint = query["endpoint"] ?? access.variable("AWS_ENDPOINT_URL") {
       return try list(at: endpoint.contains("://") ? endpoint : "https://" + endpoint)
     }
-    if region.hasPrefix("cn-") { return try list(at: "https://ec2.\(region).amazonaws.com.cn/") }
+    if let domain: String = partitions.first(where: { region.hasPrefix($0.key) })?.value {
+      return try list(at: "https://ec2.\(region).\(domain)/")
+    }
     // Only the first name has IPv6 addresses, while a private network or a proxy may lead only to the second.
     do { return try list(at: "https://ec2.\(region).api.aws/") } catch let first {
       guard first.status == nil else { throw first }

@@ -22,10 +22,11 @@ private enum Azure {
     }
     var url = api + "subscriptions/" + subscription.percentEncoded()
     if let group = query["resource_group"] { url += "/resourceGroups/" + group.percentEncoded() }
-    let scaleSet = query["vm_scale_set"].map { "microsoft.Compute/virtualMachineScaleSets/" + $0.percentEncoded() }
-    url += "/providers/\(scaleSet ?? "Microsoft.Network")/networkInterfaces?api-version=2015-06-15"
-    let pages = try access.pages(url, headers: bearer(token(query, access))) { page, _ in page.first("nextLink") }
-    var interfaces = pages.flatMap { $0.all("value") }
+    let headers: [String] = bearer(try token(query, access))
+    var interfaces: [JSONValue] = try interfaces(ofScaleSet: query["vm_scale_set"]) { path throws(CloudFailure) in
+      try access.pages(url + "/providers/" + path, headers: headers) { page, _ in page.first("nextLink") }
+        .flatMap { $0.all("value") }
+    }
     if let tag = query["tag_name"] {
       interfaces.removeAll { $0["tags"]?.object?.member(ignoringCase: tag)?.string != query["tag_value"] ?? "" }
       if interfaces.isEmpty {
@@ -35,6 +36,32 @@ private enum Azure {
     return (
       interfaces.count, interfaces.flatMap { $0.texts("properties.ipConfigurations.properties.privateIPAddress") }
     )
+  }
+
+  /// Only a scale set in the mode Uniform lists its interfaces. In the mode Flexible, which is the default, its machines
+  /// and their interfaces are ordinary ones of the resource group.
+  private static func interfaces(ofScaleSet name: String?, list: (String) throws(CloudFailure) -> [JSONValue])
+    throws(CloudFailure) -> [JSONValue]
+  {
+    let suffix: String = "/networkInterfaces?api-version=2015-06-15"
+    guard let name else { return try list("Microsoft.Network" + suffix) }
+    var refusal: CloudFailure?
+    do {
+      let own: [JSONValue] = try list("microsoft.Compute/virtualMachineScaleSets/" + name.percentEncoded() + suffix)
+      if !own.isEmpty { return own }
+    } catch {
+      guard error.status == 400 || error.status == 404 else { throw error }
+      refusal = error
+    }
+    let machines: [JSONValue] = try list("Microsoft.Compute/virtualMachines?api-version=2024-07-01").filter {
+      $0.first("properties.virtualMachineScaleSet.id")?.lowercased().hasSuffix("/" + name.lowercased()) == true
+    }
+    if machines.isEmpty, let refusal { throw refusal }
+    let ids: [String] = machines.flatMap { $0.texts("properties.networkProfile.networkInterfaces.id") }.map {
+      $0.lowercased()
+    }
+    return ids.isEmpty
+      ? [] : try list("Microsoft.Network" + suffix).filter { ids.contains($0.first("id")?.lowercased() ?? "") }
   }
 
   /// An access token of a service principal, or else of the machine's managed identity.

@@ -12,10 +12,13 @@ extension CloudProvider {
 
 private enum ComputeEngine {
   static let metadataVariable = "GCE_METADATA_HOST"
+  private static let haltedStates: [String] = [
+    "DEPROVISIONING", "STOPPED", "STOPPING", "SUSPENDED", "SUSPENDING", "TERMINATED",
+  ]
 
   static func list(_ query: CloudQuery, _ access: CloudAccess) throws(CloudFailure) -> CloudProvider.Machines {
     let machines = try instances(query, access).filter { machine in
-      !["STOPPING", "SUSPENDED", "TERMINATED"].contains(machine.first("status"))
+      !haltedStates.contains(machine.first("status") ?? "")
         && query["tag_value"].map(machine.texts("tags.items").contains) != false
         && query["label_key"].map { machine["labels"]?[$0]?.string == query["label_value"] ?? "" } != false
     }

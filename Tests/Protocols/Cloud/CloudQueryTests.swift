@@ -109,4 +109,45 @@ private func instances(next: String = "") -> String {
     answer.record(.success([.any4]), at: now + .hours(1))
     #expect(answer.failure == nil && !answer.isFresh(at: now + .hours(1) + .seconds(1)))
   }
+
+  /// The domains are those of `partitions.json` in botocore 1.45.12.
+  @Test(arguments: ["eusc-de-east-1.amazonaws.eu", "cn-north-1.amazonaws.com.cn", "us-isob-east-1.sc2s.sgov.gov"])
+  func `a region of another partition is asked in its own domain`(host: String) {
+    let cloud = FakeCloud { $0.url == "https://ec2.\(host)/" ? (200, instances()) : nil }
+    #expect(cloud.ask(.aws, ["region": String(host.prefix { $0 != "." })]) == "[10.0.0.1]")
+  }
+
+  /// The states are those of `Instance.Types.Status` in Google's reference of Compute Engine v1 (3.18.0).
+  @Test(arguments: ["DEPROVISIONING", "STOPPED", "SUSPENDING", "RUNNING"])
+  func `a halted machine of Compute Engine is left out`(status: String) {
+    let machine = #"{"status":"\#(status)","tags":{"items":["v"]},"networkInterfaces":[{"networkIP":"10.0.0.1"}]}"#
+    let cloud = FakeCloud { _ in (200, #"{"access_token":"t","items":{"zone":{"instances":[\#(machine)]}}}"#) }
+    #expect((cloud.ask(.gce) == "[10.0.0.1]") == (status == "RUNNING"))
+  }
+
+  /// Azure's page on orchestration modes sends those who use Flexible to the API of machines (version 2024-07-01).
+  /// Pull request 22439 of terraform-provider-azurerm shows the 404.
+  @Test func `a scale set in the mode Flexible is found by its machines`() throws {
+    func machine(_ set: String, _ card: String) -> String {
+      #"{"properties":{"virtualMachineScaleSet":{"id":"/x/\#(set)"},"#
+        + #""networkProfile":{"networkInterfaces":[{"id":"/G/\#(card)"}]}}}"#
+    }
+    func card(_ name: String, _ address: String) -> String {
+      #"{"id":"/g/\#(name)","properties":{"ipConfigurations":[{"properties":{"privateIPAddress":"\#(address)"}}]}}"#
+    }
+    let cloud = FakeCloud { request in
+      if request.isMetadata { return (200, #"{"access_token":"t"}"#) }
+      if request.url.contains("/virtualMachineScaleSets/") { return (404, "{}") }
+      let list =
+        request.url.contains("/virtualMachines?")
+        ? [machine("Servers", "a"), machine("others", "b")] : [card("a", "10.0.0.1"), card("b", "10.0.0.2")]
+      return (200, #"{"value":[\#(list.joined(separator: ","))]}"#)
+    }
+    func addresses(of set: String) throws -> String {
+      let options = ["subscription_id": "s", "resource_group": "g", "vm_scale_set": set]
+      return "\(try CloudQuery(.azure, options: options).addresses(cloud.access))"
+    }
+    #expect(try addresses(of: "servers") == "[10.0.0.1]")
+    #expect(throws: CloudFailure.self) { try addresses(of: "missing") }
+  }
 }
