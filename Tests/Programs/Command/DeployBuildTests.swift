@@ -41,4 +41,48 @@ import Testing
     #expect(folder.sent.contains("app:1@sha256:" + digest))
     #expect(try String(contentsOfFile: folder.root + "/tags", encoding: .utf8).isEmpty)
   }
+
+  /// An engine on amd64 that notes its builds. As Docker 28's manual says of the containerd store, a base image's layer
+  /// stays in zstd unless the build has `force-compression`.
+  private func deploy(to hosts: JSONValue, keys: String = "") throws -> (builds: [String], errors: String) {
+    let folder = try DeployedFolder([
+      "shop/compose.yaml": "services: {web: {build: ., image: 'app:1', restart: always, \(keys)}}", "builds": "",
+    ])
+    let configuration = Array(
+      #"{"os":"linux","architecture":"amd64","rootfs":{"diff_ids":["sha256:\#(1.digits(64))"]}}"#.utf8)
+    let digest = try #require(Digest.sha256.of(configuration)).hexadecimal
+    for (name, layer) in ["zstd": [0x28, 0xB5, 0x2F, 0xFD], "plain": [7]] as [String: [UInt8]] {
+      var archive = Tar.file("manifest.json", Array(#"[{"Config":"\#(digest)","Layers":["layer"]}]"#.utf8), 0)
+      archive += Tar.file("layer", layer, 0) + Tar.file(digest, configuration, 0) + Tar.end
+      try folder.write(archive, to: name)
+    }
+    let engine = """
+      #!/bin/sh
+      cd "$(dirname "$0")/.."
+      case $1 in
+        version) echo amd64 ;;
+        build) echo "$*" >>builds ;;
+        save) if grep -q force-compression builds; then cat plain; else cat zstd; fi ;;
+      esac
+      """
+    try folder.write(Array(engine.utf8), to: "bin/docker", mode: 0o755)
+    folder.agent.variables["PATH"] = folder.root + "/bin:/usr/bin:/bin"
+    folder.agent.answers["/v1/images"] = ["Images": [], "Architectures": hosts]
+    folder.deploy("-detach")
+    let builds = try String(contentsOfFile: folder.root + "/builds", encoding: .utf8)
+    return (builds.split(separator: "\n").map(String.init), folder.agent.errors)
+  }
+
+  @Test func `a build gets its platform from the hosts, and one that none has is refused before it`() throws {
+    #expect(try deploy(to: ["arm64"]).builds.first?.contains("--platform=linux/arm64") == true)
+    #expect(try deploy(to: ["amd64", "arm64"]).builds.first?.contains("--platform") == false)
+    #expect(try !deploy(to: ["arm64"], keys: "platform: linux/aarch64").builds.isEmpty)
+    let refused = try deploy(to: ["arm64"], keys: "platform: linux/amd64")
+    #expect(refused.builds.isEmpty && refused.errors.contains("write linux/arm64"))
+  }
+
+  @Test func `a build with a layer in zstd is repeated with gzip`() throws {
+    let (builds, errors) = try deploy(to: ["amd64"])
+    #expect(builds.map { $0.contains("force-compression") } == [false, true] && !errors.contains("zstd"))
+  }
 }

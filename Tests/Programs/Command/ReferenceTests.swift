@@ -22,6 +22,23 @@ import Testing
     #expect(isCurrent, "run UPDATE=1 make test SUITE=Command FILTER=CommandReferenceTests")
   }
 
+  @Test func `no message advises an option that its command lacks`() throws {
+    let commands = Dispatcher.allCommands.sorted { $0.name.count > $1.name.count }
+    func unknownOptions(in text: String) -> [String] {
+      text.matches(of: /'nomad ([^'"\n]+)/).flatMap { advice -> [String] in
+        guard let command = commands.first(where: { advice.1.hasPrefix($0.name + " ") }) else { return [] }
+        let known = command.commandLine.options.map(\.name) + ["h"]
+        return advice.1.matches(of: /\s--?([a-z][a-z-]*)/).map { String($0.1) }.filter { !known.contains($0) }
+      }
+    }
+    #expect(unknownOptions(in: "run 'nomad deploy -yes --platform x'") == ["platform"])
+    let sources = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "../../../Sources")
+    for path in try FileManager.default.subpathsOfDirectory(atPath: sources.path) where path.hasSuffix(".swift") {
+      let lines = try String(contentsOf: sources.appending(path: path), encoding: .utf8).components(separatedBy: "\n")
+      #expect(lines.filter { $0.contains("'nomad ") }.flatMap(unknownOptions) == [], "\(path)")
+    }
+  }
+
   private static let introduction = """
     # The CLI
 

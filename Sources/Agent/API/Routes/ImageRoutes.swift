@@ -20,7 +20,7 @@ enum ImageRoutes {
   }
 
   private static func list(_ request: APIRequest) throws(APIFailure) -> RouteAction {
-    try request.read(.whole(.fields(["Images": .rows(ImageListing.shape)]), .none))
+    try request.read(.whole(.fields(["Architectures": .list(.string), "Images": .rows(ImageListing.shape)]), .none))
   }
 
   private static func push(_ request: APIRequest) throws(APIFailure) -> RouteAction {

@@ -25,10 +25,10 @@ struct ApplicationImages {
     let tasks = application.job.taskGroups.flatMap(\.tasks)
     let running = current?.taskGroups.flatMap(\.tasks) ?? []
     // Nomad's agents have no pushed images, which matters only if there is one to push.
-    pushed =
+    let listing: JSONValue? =
       application.builds.isEmpty
-      ? try client.getIfPresent("/v1/images", as: JSONValue.self)?.views("Images") ?? []
-      : try ImageCommands.images(client)
+      ? try client.getIfPresent("/v1/images", as: JSONValue.self) : try ImageCommands.listing(client)
+    pushed = listing?.views("Images") ?? []
     let own =
       pushed.filter(\.isCurrent).map(\.name) + application.builds.compactMap { ImageReference.canonical($0.image) }
     var seen: Set<String> = []
@@ -77,6 +77,7 @@ struct ApplicationImages {
       }
       builds[name] = running.map(\.pushedBuild).first { $0.hasPrefix(name + "@") }
       try build.withhold(application.secretFiles, call.system)
+      try build.fit(to: listing?.texts("Architectures") ?? [], call)
       unbuilt.append((name, build))
       changes.append(.init("image", name, "to be built; a new build replaces those who run it"))
     }

@@ -278,7 +278,7 @@ struct DeployCommand {
         let name = job.routeTags.flatMap(TraefikTags.hostNames).first ?? "example.com"
         call.console.error(
           "\(running.name) runs, but no ingress serves \(name). With a management token, run once: "
-            + "nomad ingress init -email YOU -domain \(name)")
+            + "nomad ingress init -domain \(name)")
         return 2
       }
     }

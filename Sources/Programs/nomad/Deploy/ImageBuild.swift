@@ -16,6 +16,8 @@ struct ImageBuild {
   var passwords: [String] = []
   /// By their positions in `arguments`, the folders that have secrets which the build must not see.
   private(set) var contexts: [Int: BuildContext] = [:]
+  /// The engine's options besides `arguments`.
+  var options: [String] = []
 
   private static let repository = LocalEngine.privatePrefix + "build:"
 
@@ -36,6 +38,24 @@ struct ImageBuild {
       let context = try BuildContext(system.absolute(path), dockerfile: dockerfile, secretFiles: secretFiles)
       if !context.withheld.isEmpty { contexts[position] = context }
     }
+  }
+
+  /// Makes the build one for a processor that a host has. `hosts` has those, as in `arm64`; empty if unknown.
+  mutating func fit(to hosts: [String], _ call: Invocation) throws {
+    guard let usual: String = hosts.first else { return }
+    func fits(_ platform: String) -> Bool {
+      let aliases: [String: String] = ["x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64"]
+      return platform.lowercased().split(separator: "/").map(String.init).contains { hosts.contains(aliases[$0] ?? $0) }
+    }
+    if let chosen: String = arguments.dropLast().firstIndex(of: "--platform").map({ arguments[$0 + 1] }) {
+      guard !fits(chosen) else { return }
+      throw ClientError(
+        text: "\(image) has the platform \(chosen), which no host has; remove it, or write linux/\(usual)")
+    }
+    // Naming the engine's own platform would make some engines pull base images that they have.
+    let preset: String? = call.environment("DOCKER_DEFAULT_PLATFORM").flatMap { $0.isEmpty ? nil : $0 }
+    guard let own: String = try preset ?? LocalEngine.installed(call).first?.architecture(), !fits(own) else { return }
+    options.append("--platform=linux/" + usual)
   }
 
   private var dockerfilePosition: Int? { arguments.dropLast().firstIndex(of: "-f").map { $0 + 1 } }
@@ -86,7 +106,8 @@ struct ImageBuild {
         text: "\(image) has to be built, which needs docker or podman; install one, or build on a host: "
           + "git archive HEAD | ssh HOST nomad deploy -")
     }
-    call.console.print("==> Building \(image)")
+    let platform: Substring? = options.first { $0.hasPrefix("--platform=") }?.trimmingPrefix("--platform=")
+    call.console.print("==> Building \(image)" + (platform.map { " for \($0)" } ?? ""))
     // A deploy from another checkout may move the image's tag meanwhile. And what a build prints depends on the engine
     // and its image store, and need not name an image. So the build also gets a tag that nobody else uses.
     let tag = Self.repository + randomBytes(8).hexadecimal
@@ -94,6 +115,7 @@ struct ImageBuild {
     let lasting = Self.repository + ApplicationSecrets.hash(namespace + "/" + name).prefix(32)
     let words =
       [engine.program, "build", "-t", tag, "-t", lasting] + (call.flags.bool(.pull) && mayPull ? ["--pull"] : [])
+      + options
     // A quiet build prints all of its output if it fails.
     let isVerbose: Bool = call.flags.bool(.verbose)
     // A build that is given passwords prints only when it has ended, and without them.
@@ -109,13 +131,28 @@ struct ImageBuild {
     try ChildProgram.requireNoInterruption()
     guard isBuilt else {
       let hint = arguments.contains("--build-context") ? "; for additional_contexts, Docker needs buildx" : ""
-      throw ClientError(text: "the build of \(image) has failed, so nothing was released" + hint)
+      let emulation: String? = platform.map {
+        "; to run programs for \($0), this machine needs QEMU, or build on a host: "
+          + "git archive HEAD | ssh HOST nomad deploy -"
+      }
+      throw ClientError(text: "the build of \(image) has failed, so nothing was released" + hint + (emulation ?? ""))
     }
     let latest = known.first { $0.name == name && $0.isCurrent && $0.copies != 0 }?.blobs.first?.digest
     // Where the ID is the digest, as in Docker's classic store, an unchanged image need not be saved.
     let volumes: [JSONValue]? = known.first { $0.name == name && $0.isCurrent }?.json["Volumes"]?.array
     if let latest, let volumes, try engine.id(of: tag) == latest { return (latest, volumes.compactMap(\.string), nil) }
-    let saved = try SavedImage(engine.save(tag), name: name, known: known)
+    let saved: SavedImage
+    do { saved = try SavedImage(engine.save(tag), name: name, known: known) } catch let error as ClientError
+      where error.text == SavedImage.hasZstd.text
+    {
+      // The containerd store keeps a base image's layers as their registry has them.
+      guard engine.program == "docker", !options.contains(SavedImage.gzipOutput) else {
+        throw ClientError(text: "a layer of \(image) is compressed with zstd; choose a base image that uses gzip")
+      }
+      var again: ImageBuild = self
+      again.options.append(SavedImage.gzipOutput)
+      return try again.run(as: name, in: namespace, isBase: isBase, known: known, call)
+    }
     let digest = saved.image.reference.digest
     return (digest, saved.image.volumes ?? [], digest == latest && volumes != nil ? nil : saved)
   }

@@ -141,9 +141,11 @@ enum ImageCommands {
     return 0
   }
 
-  static func images(_ client: APIClient) throws -> [ImageView] {
+  static func images(_ client: APIClient) throws -> [ImageView] { try listing(client).views("Images") }
+
+  static func listing(_ client: APIClient) throws -> JSONValue {
     let response = try client.sendUnchecked("GET", "/v1/images")
-    guard response.status != 200 else { return try client.json(response).views("Images") }
+    guard response.status != 200 else { return try client.json(response) }
     guard isUnsupported(response) else { throw error(response) }
     throw ClientError(text: "this agent or its leader runs Nomad; pushed images need nomadd on all servers")
   }

@@ -36,6 +36,14 @@ struct LocalEngine {
     return names.filter(found.contains)
   }
 
+  /// The processor for which it builds unless told otherwise, as in `arm64`; nil if it does not answer.
+  func architecture() throws -> String? {
+    let question: [String] =
+      program == "podman" ? ["info", "-f", "{{.Host.Arch}}"] : ["version", "-f", "{{.Server.Arch}}"]
+    let run: CapturedRun = try call.capture([program] + question, isQuiet: true)
+    return run.code == 0 ? try run.lines.last.map { String($0) } : nil
+  }
+
   /// The image's ID without `sha256:`; nil if the engine does not tell it.
   func id(of name: String) throws -> String? {
     let run = try call.capture([program, "image", "inspect", "--format", "{{.Id}}", name], isQuiet: true)

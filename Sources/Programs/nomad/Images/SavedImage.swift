@@ -31,7 +31,7 @@ struct SavedImage {
       let digest = Digest.sha256.of(configuration)?.hexadecimal, manifest.text("Config").contains(digest)
     else { throw Self.damaged }
     guard let (architecture, layers) = PushedImage.contents(ofConfiguration: configuration) else {
-      throw ClientError(text: "it is not a valid image for Linux; build it with --platform, such as linux/amd64")
+      throw ClientError(text: "it is not a valid image for Linux; build it for a platform such as linux/amd64")
     }
     contents[digest] = file
     // Docker 20.10 writes a repeated layer once, and links to it.
@@ -81,13 +81,15 @@ struct SavedImage {
       throw ClientError(text: "the archive lacks the layer \(digest.prefix(12)); pull its base image, and build again")
     }
     let start = try file.chunk(at: 0)
-    if start.starts(with: [0x28, 0xB5, 0x2F, 0xFD]) {
-      throw ClientError(
-        text: "a layer is compressed with zstd; build with --output type=docker,compression=gzip,force-compression=true"
-      )
-    }
+    if start.starts(with: [0x28, 0xB5, 0x2F, 0xFD]) { throw Self.hasZstd }
     guard start.starts(with: GzipWriter.header.prefix(3)) else { return try file.forEachChunk(body) }
     do { try Gzip.expand(file, limit: .max, body) } catch is Gzip.Failure { throw Self.damaged }
+  }
+
+  /// The option of `docker build` that also compresses the layers of the base image anew.
+  static let gzipOutput: String = "--output=type=docker,compression=gzip,force-compression=true"
+  static var hasZstd: ClientError {
+    ClientError(text: "a layer is compressed with zstd; build the image with 'docker build \(gzipOutput)'")
   }
 
   /// The regular files of a tar archive.

@@ -72,7 +72,7 @@ struct ImageService: Service {
     }
     guard architectures.contains(image.architecture) else {
       throw RequestError.invalid(
-        "it is built for \(image.architecture), which no host has; build it with --platform linux/\(usual)")
+        "it is built for \(image.architecture), which no host has; build it for linux/\(usual)")
     }
     let catalog = ImageCatalog(state, image.namespace)
     let stored = catalog.images.first { $0.reference == image.reference }
@@ -200,11 +200,16 @@ struct ImageService: Service {
       for (index, count) in holders.copies(of: catalog.images).enumerated() where count > 0 || holders.isSurveyed {
         all[index].copies = count
       }
-      return all.filter {
+      let images: [ImageListing] = all.filter {
         query.caller.may(RPCMethod.nomaddListImages.permission, on: .init(namespace: $0.image.namespace))
       }
-    } then: { [caller = request.caller] server, images, effects in
-      server.core.respond(caller, &effects, with: EncodedFields("Images", images))
+      // Whoever deploys may lack the right to read nodes, and needs their processors before a build.
+      var present: ImageHolders = holders
+      var reply: EncodedFields = EncodedFields("Images", images)
+      reply.append("Architectures", present.refresh(from: query.state).sorted(), .neverNil)
+      return reply
+    } then: { [caller = request.caller] (server, reply: EncodedFields, effects) in
+      server.core.respond(caller, &effects, with: reply)
     }
   }
 
