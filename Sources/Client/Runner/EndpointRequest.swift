@@ -29,6 +29,8 @@ final class EndpointRequest {
   var connectionErrorPrefix = ""
   /// The `CONNECT` that asks a proxy for a tunnel, before TLS begins. Set it before `begin`.
   var tunnelRequest: [UInt8]?
+  /// A request that has to end before this one begins, and is cancelled with it.
+  var preliminary: EndpointRequest?
   /// The proxy's response so far; nil once the tunnel is open, or if there is no proxy.
   private var tunnelAnswer: [UInt8]?
   private let loop: Loop
@@ -122,6 +124,7 @@ final class EndpointRequest {
   /// No callbacks follow.
   func cancel() {
     completion = nil
+    preliminary.take()?.cancel()
     connection?.close()
     connection = nil
     timer?.cancel()
@@ -190,7 +193,8 @@ final class EndpointRequest {
     finish(.success(response))
   }
 
-  private func finish(_ result: Result<HTTPResponse, HTTPRequestFailure>) {
+  /// Ends the request with this result.
+  func finish(_ result: Result<HTTPResponse, HTTPRequestFailure>) {
     let completion = completion
     cancel()
     completion?(result)

@@ -135,7 +135,7 @@ public final class TaskRunner {
     }
     standby = StandbyLogger(settings, on: loop)
     dns = TaskDNS(settings, on: loop)
-    networkWatch = EngineNetworkWatch(DockerEngine(on: loop, socket: settings.docker.socket))
+    networkWatch = EngineNetworkWatch(DockerEngine(on: loop, socket: settings.docker.socket), DockerStore(settings))
     networks = GroupNetworks(settings, on: loop) { allocation, outcome in
       // The network belongs to the whole allocation, so the report has an empty task name.
       report(TaskID(allocation: allocation, task: ""), .network(outcome))
@@ -177,10 +177,10 @@ public final class TaskRunner {
     dns.networks = settings.network
   }
 
-  /// Finds a directory in Docker's data root, if that is known. It reads a file, so it is meant for another thread.
-  public var findEngineDirectory: @Sendable () -> String? {
+  /// Finds the known directories of the engine's data. It reads files, so it is meant for another thread.
+  public var findEngineDirectories: @Sendable () -> [String] {
     let store = DockerStore(settings)
-    return { store.directory }
+    return { [store.directory, store.layers].compactMap(\.self) }
   }
 
   /// `warn` receives failures that do not belong to a task.
@@ -197,6 +197,9 @@ public final class TaskRunner {
     networkWatch.repair.warn = warn
     dns.warn = warn
     privateNetwork?.warn = warn
+    if settings.docker.hasSELinux, settings.confinesTasks {
+      do { try ContainerLabel.apply(to: settings.allocations, isRecursive: false) } catch { warn(error.text) }
+    }
     if settings.confinesTasks, settings.runsProcesses || settings.runtime != nil, !ControlGroup.enable("memory") {
       warn("plain processes have no memory limits: the agent cannot use the memory controller in /sys/fs/cgroup")
     }

@@ -39,10 +39,10 @@ int csystem_memory_file(const void *bytes, size_t count) {
   return -EIO;
 }
 
-int csystem_spawn(char *const *arguments, char *const *environment, const int *streams, int is_detached) {
+int csystem_spawn(char *const *arguments, char *const *environment, const int *streams, int count, int is_detached) {
   posix_spawn_file_actions_t actions;
   posix_spawn_file_actions_init(&actions);
-  for (int number = 0; number < 3; number++) {
+  for (int number = 0; number < count; number++) {
     if (streams[number] < 0) {
       posix_spawn_file_actions_addopen(&actions, number, "/dev/null", O_RDWR, 0);
     } else {
@@ -50,7 +50,7 @@ int csystem_spawn(char *const *arguments, char *const *environment, const int *s
     }
   }
   // A library or the program that started this one may have opened descriptors without `O_CLOEXEC`.
-  int error = posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1);
+  int error = posix_spawn_file_actions_addclosefrom_np(&actions, count);
   posix_spawnattr_t attributes;
   posix_spawnattr_init(&attributes);
   sigset_t signals;

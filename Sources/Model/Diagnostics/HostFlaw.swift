@@ -47,6 +47,13 @@ public enum HostFlaw: String, CaseIterable, Sendable {
     return numbers.lexicographicallyPrecedes(numbers.starts(with: [1, 3]) ? [1, 3, 3] : [1, 2, 8])
   }
 
+  /// The line on parts of a host for which nomadd is written, but with which it was not tested; nil for none.
+  public static func sentence(onUntried parts: [String]) -> String? {
+    guard !parts.isEmpty else { return nil }
+    return "This host has \(listed(parts)), which nomadd provides for but has never been run with; see "
+      + "docs/guide/requirements.md."
+  }
+
   /// The line on a clock that is this many seconds ahead of the cluster's; nil if the difference is harmless.
   public static func sentence(onClockOffset seconds: Int64) -> String? {
     guard seconds.magnitude > 10 else { return nil }

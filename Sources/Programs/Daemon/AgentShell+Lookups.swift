@@ -48,14 +48,14 @@ extension AgentShell {
     request.add("url", url)
     let file: MemoryFile
     do { file = try MemoryFile(Array(authorities.utf8)) } catch { return .failure(RPCErrorMessage("\(error)")) }
-    defer { withExtendedLifetime(file) {} }
     var command = [
       "curl", "--disable", "--silent", "--show-error", "--globoff", "--proto", "=http,https", "--proto-redir", "=https",
       "--max-time", "8", "--config", "-",
     ]
     // Trust only the given CAs, by replacing the system's CA directory with a path that has no certificates.
-    if !authorities.isEmpty { command += ["--cacert", file.path, "--capath", "/dev/null"] }
-    let call = ProgramCall(command + flags, input: request.bytes, within: .seconds(10), outputBytesMax: 256 << 10)
+    if !authorities.isEmpty { command += ["--cacert", MemoryFile.path(at: 0), "--capath", "/dev/null"] }
+    let call = ProgramCall(
+      command + flags, input: request.bytes, within: .seconds(10), outputBytesMax: 256 << 10, files: [file])
     return call.isSuccess ? .success(call.output) : .failure(RPCErrorMessage(String(call.errors.prefix { $0 != "\n" })))
   }
 }

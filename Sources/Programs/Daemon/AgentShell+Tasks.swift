@@ -40,6 +40,9 @@ extension AgentShell {
     settings.lateDirectories = [configuration.server.backup.directory, configuration.volumesDirectory]
       .compactMap(\.self).filter { path in configuration.dataDirectory.flatMap { path.path(below: $0) } == nil }
     settings.logFiles = configuration.logFiles
+    let home = (storage.keepsTasks ? configuration.dataDirectory : nil) ?? storage.taskDirectory
+    let directory = configuration.volumesDirectory ?? home + "/host_volumes"
+    settings.docker.volumesDirectory = directory
     settings.docker.coreCount = Int64(HostDescription.coreCount)
     settings.docker.cpuTotal = configuration.node.cpu ?? HostDescription.megahertz * settings.docker.coreCount
     do throws(TaskFailure) {
@@ -55,8 +58,6 @@ extension AgentShell {
       runner.unclaimed = agent.client?.unclaimedAllocations ?? []
       let files = AllocationFiles(on: loop, settings: settings, runner: runner, receiver: self)
       self.files = files
-      let home = (storage.keepsTasks ? configuration.dataDirectory : nil) ?? storage.taskDirectory
-      let directory = configuration.volumesDirectory ?? home + "/host_volumes"
       let workers = VolumeWorkers(directory: directory, settings, runner: runner, on: loop) { [unowned self] in
         agent.client?.writers(at: $0) ?? []
       }

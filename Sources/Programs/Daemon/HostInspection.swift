@@ -34,6 +34,17 @@ package struct HostInspection {
     return HostFlaw.sentence(onRuntime: String(decoding: output, as: UTF8.self))
   }
 
+  /// The line on what this host has and nomadd has never been run with, if anything.
+  package func untriedNote() -> String? {
+    let docker: String = HostStatistics.read("/etc/docker/daemon.json")
+    let found: [(name: String, isPresent: Bool)] = [
+      ("SELinux", HostStatistics.read("/sys/fs/selinux/enforce") == "1"),
+      ("AppArmor's profile for curl", unsafe access("/etc/apparmor.d/curl", F_OK) == 0),
+      ("Docker's nftables back end", docker.contains("\"firewall-backend\"") && docker.contains("\"nftables\"")),
+    ]
+    return HostFlaw.sentence(onUntried: found.filter(\.isPresent).map(\.name))
+  }
+
   /// The flaws that the host has now.
   package mutating func flaws() -> [HostFlaw] {
     if let socket = awaitedEngine, unsafe access(socket, W_OK) == 0 { awaitedEngine = nil }

@@ -194,7 +194,7 @@ struct SetUp {
   func printHostFlaws() throws(StartFailure) {
     var inspection = try HostInspection(configuration())
     for flaw in inspection.flaws() { printNote("Note: " + flaw.sentence) }
-    if let note = inspection.runtimeNote() { printNote("Note: " + note) }
+    for case let note? in [inspection.runtimeNote(), inspection.untriedNote()] { printNote("Note: " + note) }
     printFirewallCommand()
   }
 

@@ -22,13 +22,14 @@ public struct ProgramCall: Sendable {
   @discardableResult
   public init(
     _ command: [String], input: [UInt8] = [], environment: [String] = [], within limit: Interval = .minutes(1),
-    outputBytesMax: Int = 64 << 10
+    outputBytesMax: Int = 64 << 10, files: [MemoryFile] = []
   ) {
     do {
       let (request, response, messages) = try (Stream(input), Stream(), Stream())
       defer { withExtendedLifetime(request) {} }
       let child = try Subprocess(
-        command, environment: environment, input: request.file, output: response.file, errors: messages.file)
+        command, environment: environment, input: request.file, output: response.file, errors: messages.file,
+        files: files)
       func checkSize() throws {
         guard response.size > outputBytesMax || messages.size > Self.printedBytesMax else { return }
         throw LoopError(-EFBIG, "it has printed too much")

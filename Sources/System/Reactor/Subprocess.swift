@@ -8,12 +8,13 @@ public struct Subprocess: Sendable {
   private let id: Int32
 
   /// Starts `command[0]`, which is searched in `PATH`. `environment` is added to the agent's, as `NAME=value`. The
-  /// caller keeps ownership of the descriptors; -1 is `/dev/null`. A detached child has a session of its own.
+  /// caller keeps ownership of the descriptors; -1 is `/dev/null`. A detached child has a session of its own. It finds
+  /// `files` at `MemoryFile.path(at:)`.
   ///
   /// The caller must collect the child with `wait`, `kill` or `reap`.
   public init(
     _ command: [String], environment: [String] = [], input: Int32 = -1, output: Int32 = -1, errors: Int32 = -1,
-    isDetached: Bool = false
+    files: [MemoryFile] = [], isDetached: Bool = false
   ) throws(LoopError) {
     guard let program = command.first else { throw LoopError(-EINVAL, "no program was given") }
     // A C string ends at a NUL, so the program would get another text than the caller has checked.
@@ -31,7 +32,12 @@ public struct Subprocess: Sendable {
     unsafe variables.append(nil)
     // swift-format-ignore
     defer { for unsafe word in unsafe words + variables { unsafe free(word) } }
-    id = unsafe csystem_spawn(words, variables, [input, output, errors], isDetached ? 1 : 0)
+    // These copies lie above all numbers that the child gets, so that putting one in place closes no other.
+    let count: Int32 = Int32(3 + files.count)
+    let copies: [Int32] = files.map { fcntl($0.descriptor, F_DUPFD_CLOEXEC, count) }
+    defer { for copy in copies { close(copy) } }
+    guard !copies.contains(-1) else { throw LoopError(-EMFILE, "cannot start \(program)") }
+    id = unsafe csystem_spawn(words, variables, [input, output, errors] + copies, count, isDetached ? 1 : 0)
     guard id > 0 else { throw LoopError(id, "cannot start \(program)") }
   }
 

@@ -54,6 +54,17 @@ import Workload
     #expect(EngineRules(ruleset: ruleset).satisfy(need, of: "ab") == isMet)
   }
 
+  /// The rule has the form of those in `integration/network/bridge/nftablesdoc` of Docker 29.7.2.
+  @Test func `with its nftables back end, a Docker container needs its network's masquerading`() {
+    let rule =
+      #"\#t\#toifname != "docker0" ip saddr 172.17.0.0/16 counter packets 1 bytes 9 masquerade comment "MASQUERADE""#
+    func isMet(_ text: String, at address: String) -> Bool {
+      EngineRules(dockerTables: text).satisfy(
+        .init(address: IPAddress(address), hasPorts: true, isDocker: true), of: "a")
+    }
+    #expect(isMet(rule, at: "172.17.0.2") && !isMet(rule, at: "172.18.0.2") && !isMet("", at: "172.17.0.2"))
+  }
+
   private static let id = RunnerHost.allocation
   private static let comment = #"name: \"nomad\" id: \"\#(id)\""#
 

@@ -11,7 +11,7 @@ import HTTP
 ///
 /// Without a command, the program is the container's own: the relay starts the container, and removes it at the end.
 public struct ContainerRelay {
-  private let socket: String
+  private let engine: BlockingEngine
   private let hasTerminal: Bool
 
   /// The agent runs itself with this subcommand, the socket, the container, `true` for a terminal, and the command.
@@ -33,7 +33,7 @@ public struct ContainerRelay {
       guard arguments.count >= 3 else {
         throw HTTPRequestFailure(status: 0, text: "\(subcommand) is for internal use only")
       }
-      return try ContainerRelay(socket: arguments[0], hasTerminal: arguments[2] == "true")
+      return try ContainerRelay(engine: BlockingEngine(socket: arguments[0]), hasTerminal: arguments[2] == "true")
         .execute(Array(arguments[3...]), in: arguments[1])
     } catch {
       _ = Descriptor.writeAll(Array("\(error.text)\n".utf8), to: STDERR_FILENO)
@@ -48,20 +48,20 @@ public struct ContainerRelay {
     ]
     let ownsContainer = words.isEmpty
     var path = "/containers/\(container)"
-    if !ownsContainer { path = "/exec/" + (try sendRequest("POST", path + "/exec", body)?["Id"]?.string ?? "") }
+    if !ownsContainer { path = "/exec/" + (try engine.sendRequest("POST", path + "/exec", body)?["Id"]?.string ?? "") }
     // If this fails, the agent removes the container.
-    defer { if ownsContainer { _ = try? sendRequest("DELETE", path + "?force=1&v=1") } }
+    defer { if ownsContainer { _ = try? engine.sendRequest("DELETE", path + "?force=1&v=1") } }
     func end() throws(HTTPRequestFailure) {
-      if ownsContainer { _ = try sendRequest("POST", path + "/kill") } else { try kill(path, in: container) }
+      if ownsContainer { _ = try engine.sendRequest("POST", path + "/kill") } else { try kill(path, in: container) }
     }
     guard !Self.isAbandoned(within: 0) else { return Self.cannotRunExitCode }
     let filters = #"{"container":["\#(container)"],"event":["create"]}"#
-    let events = try send("GET", "/events?filters=\(filters.percentEncoded())", .none, headers: [])
+    let events = try engine.send("GET", "/events?filters=\(filters.percentEncoded())", .none, headers: [])
     let upgrade = [HTTPHeader("Connection", "Upgrade"), HTTPHeader("Upgrade", "tcp")]
     let stream =
       ownsContainer
-      ? try send("POST", path + "/attach?stream=1&stdin=1&stdout=1&stderr=1", .none, headers: upgrade)
-      : try send("POST", path + "/start", ["Detach": false, "Tty": .bool(hasTerminal)], headers: upgrade)
+      ? try engine.send("POST", path + "/attach?stream=1&stdin=1&stdout=1&stderr=1", .none, headers: upgrade)
+      : try engine.send("POST", path + "/start", ["Detach": false, "Tty": .bool(hasTerminal)], headers: upgrade)
     var head: [UInt8] = []
     while !head.suffix(4).elementsEqual("\r\n\r\n".utf8), head.count < Self.chunkBytes,
       let byte = Self.read(stream, 1).first
@@ -72,7 +72,7 @@ public struct ContainerRelay {
     guard status.contains(" 101") || status.contains(" 200") else {
       throw HTTPRequestFailure(status: 0, text: "the engine failed to start the command: \(status)")
     }
-    if ownsContainer { _ = try sendRequest("POST", path + "/start") }
+    if ownsContainer { _ = try engine.sendRequest("POST", path + "/start") }
     var isInputOpen = true
     let isOutputWhole = relay(stream, path, isInputOpen: &isInputOpen)
     // The engine turns a closed connection into the end of the input, which a program that could not be killed must
@@ -81,7 +81,7 @@ public struct ContainerRelay {
     var eventParser: HTTPClient? = HTTPClient()
     var pause: Int32 = 0
     while !Self.isAbandoned(within: pause) {
-      let description = try sendRequest("GET", path + "/json")
+      let description = try engine.sendRequest("GET", path + "/json")
       let state = ownsContainer ? description?["State"] : description
       guard isOutputWhole, !Self.isCut(events, &eventParser) else {
         if state?["Running"]?.bool == true { try end() }
@@ -127,7 +127,7 @@ public struct ContainerRelay {
   /// The engine's PIDs may be from another PID namespace, so only processes in the container's cgroup are killed.
   private func kill(_ path: String, in container: String) throws(HTTPRequestFailure) {
     for _ in 0..<Self.killAttemptsMax {
-      let state = try sendRequest("GET", path + "/json")
+      let state = try engine.sendRequest("GET", path + "/json")
       let id = state?["Pid"]?.integer.flatMap { Int32(exactly: $0) } ?? 0
       if id > 1 {
         if state?["Running"]?.bool == true { TaskUsage.kill(below: id, in: container) }
@@ -203,53 +203,11 @@ public struct ContainerRelay {
     guard query != lastQuery else { return }
     lastQuery = query
     // This fails if the program has already exited.
-    _ = try? sendRequest("POST", "\(path)/resize?\(query)")
-  }
-
-  private func sendRequest(_ method: String, _ path: String, _ body: JSONValue? = .none) throws(HTTPRequestFailure)
-    -> JSONValue?
-  {
-    let stream = try send(method, path, body, headers: [HTTPHeader("Connection", "close")])
-    defer { close(stream) }
-    var parser = HTTPClient()
-    while true {
-      let chunk = Self.read(stream)
-      var offset = 0
-      guard !chunk.isEmpty else { throw HTTPRequestFailure(status: 0, text: "no valid response from the engine") }
-      guard let response = try? parser.parse(chunk.bytes, from: &offset) else { continue }
-      let answer = EndpointRequest.json(response.body)
-      guard response.status >= 400 else { return answer }
-      throw HTTPRequestFailure(
-        status: response.status, text: "Error response from daemon: \(answer?["message"]?.string ?? "")")
-    }
-  }
-
-  private func send(_ method: String, _ path: String, _ body: JSONValue?, headers: [HTTPHeader])
-    throws(HTTPRequestFailure)
-    -> Int32
-  {
-    let stream = Glibc.socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-    // Without a receive timeout, the relay would wait forever for an engine that hangs.
-    var limit = timeval(tv_sec: Int(DockerEngine.limit.seconds), tv_usec: 0)
-    unsafe setsockopt(stream, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
-    var address = sockaddr_un()
-    address.sun_family = sa_family_t(AF_UNIX)
-    unsafe withUnsafeMutableBytes(of: &address.sun_path) { unsafe $0.copyBytes(from: socket.utf8.prefix($0.count - 1)) }
-    let code = unsafe withUnsafePointer(to: &address) {
-      unsafe connect(
-        stream, UnsafeRawPointer($0).assumingMemoryBound(to: sockaddr.self), socklen_t(MemoryLayout<sockaddr_un>.size))
-    }
-    let request = HTTPClient.request(
-      method, path, host: "docker", headers: headers + [HTTPHeader("Content-Type", "application/json")],
-      body: body?.serialized ?? [])
-    guard code == 0, Descriptor.writeAll(request, to: stream) else {
-      throw HTTPRequestFailure(status: 0, text: "\(socket): \(TaskDirectory.reason)")
-    }
-    return stream
+    _ = try? engine.sendRequest("POST", "\(path)/resize?\(query)")
   }
 
   /// Empty at EOF.
-  private static func read(_ descriptor: Int32, _ maximum: Int = chunkBytes) -> [UInt8] {
+  static func read(_ descriptor: Int32, _ maximum: Int = chunkBytes) -> [UInt8] {
     var buffer = [UInt8](repeating: 0, count: maximum)
     let count = unsafe Glibc.read(descriptor, &buffer, maximum)
     return Array(buffer.prefix(max(0, count)))

@@ -14,6 +14,7 @@ final class EngineNetworkRepair {
   var report: (NetworkFault?) -> Void = { _ in }
 
   private let engine: DockerEngine
+  private let store: DockerStore
   private let steps = SerialSteps()
   /// By the container's ID.
   private var mappings: [String: [SubstituteRules.Mapping]] = [:]
@@ -22,7 +23,10 @@ final class EngineNetworkRepair {
   /// The completions of the comparison that has not begun yet.
   private var waiting: [() -> Void] = []
 
-  init(_ engine: DockerEngine) { self.engine = engine }
+  init(_ engine: DockerEngine, _ store: DockerStore) {
+    self.engine = engine
+    self.store = store
+  }
 
   /// Sets the published ports of a container. An ended one has none.
   func set(_ ports: [SubstituteRules.Mapping], of container: String) {
@@ -55,7 +59,8 @@ final class EngineNetworkRepair {
     if let settled, settled.rules == rules, settled.version == .current { return finish() }
     // Docker makes its chains anew when it starts, and answers only after that.
     engine.sendRequest("GET", "/_ping", within: .seconds(5)) { [self] ping in
-      guard ping.engine?.dialect == .docker, steps.isRunning else { return finish() }
+      // A Docker with its own tables of nftables has lost nothing when iptables has none of its rules.
+      guard ping.engine?.dialect == .docker, !store.usesNftables, steps.isRunning else { return finish() }
       engine.loop.submitWork(in: .host) { () -> (RulesetVersion?, Result<Bool, TaskFailure>) in
         let version = RulesetVersion.ofIPTables
         // The first attempt may collide with another writer, such as the reload itself.

@@ -36,6 +36,7 @@ final class EngineNetworkWatch {
   var warn: (String) -> Void = { _ in }
   let repair: EngineNetworkRepair
   private let loop: Loop
+  private let store: DockerStore
   /// By the container's ID.
   private var entries: [String: Entry] = [:]
   /// The subnets for which Docker has had rules since it was last found healthy.
@@ -52,9 +53,10 @@ final class EngineNetworkWatch {
   /// and when the container ends.
   private static let gracePeriod = Interval.seconds(5)
 
-  init(_ engine: DockerEngine) {
+  init(_ engine: DockerEngine, _ store: DockerStore) {
     loop = engine.loop
-    repair = EngineNetworkRepair(engine)
+    self.store = store
+    repair = EngineNetworkRepair(engine, store)
   }
 
   /// Call it when the engine is found healthy, so that a flush is noticed also by containers that start after it. What
@@ -92,7 +94,8 @@ final class EngineNetworkWatch {
     // Take a snapshot: a container that is added during the look may have rules that it misses.
     let containers = entries.mapValues(\.container)
     let mapped = containers.values.filter { $0.needsRules != false }
-    var tools: [EngineRules.Tool] = mapped.allSatisfy(\.requirement.isDocker) ? [.iptables] : EngineRules.Tool.allCases
+    var tools: [EngineRules.Tool] = mapped.allSatisfy(\.requirement.isDocker) ? [.iptables] : [.iptables, .nft]
+    if store.usesNftables { tools = [.dockerTables] }
     if mapped.isEmpty, !containers.isEmpty { tools = [] }
     loop.submitWork(in: .host) { [tools] () -> Look in
       var look = Look()

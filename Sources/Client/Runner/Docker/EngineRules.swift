@@ -6,10 +6,13 @@ import Mesh
 /// The IPv4 firewall rules that connect the containers in an engine's own networks.
 struct EngineRules: Sendable {
   /// The programs with which an engine may have written its rules.
-  enum Tool: CaseIterable, Sendable {
+  enum Tool: Sendable {
     case iptables, nft
+    /// Docker 29 with `"firewall-backend": "nftables"`.
+    case dockerTables
 
     private static let lastSaved = RulesetCache<EngineRules>(), lastRuleset = RulesetCache<EngineRules>()
+    private static let lastTables: RulesetCache<EngineRules> = RulesetCache()
 
     /// Blocks the calling thread.
     func read() throws(TaskFailure) -> EngineRules {
@@ -21,6 +24,10 @@ struct EngineRules: Sendable {
       case .nft:
         try Self.lastRuleset.value(at: .current) { () throws(TaskFailure) in
           EngineRules(ruleset: try HostNetwork.inetRuleset())
+        }
+      case .dockerTables:
+        try Self.lastTables.value(at: .current) { () throws(TaskFailure) in
+          EngineRules(dockerTables: try HostNetwork.ipRuleset())
         }
       }
     }
@@ -85,6 +92,17 @@ struct EngineRules: Sendable {
     portTargets = Set(mappings.compactMap(\.last).map { String($0.prefix { $0 != ":" }) })
     masqueraded = Self.words(of: text) { $0.contains(" jump nv_") }.compactMap { rule in
       rule.count > 2 && rule[1] == "saddr" ? IPNetwork(String(rule[2])) : nil
+    }
+  }
+
+  /// Reads the output of `nft list ruleset ip`.
+  ///
+  /// For each network, Docker 29.7.2 writes `oifname != BRIDGE ip saddr SUBNET counter masquerade comment "MASQUERADE"`.
+  init(dockerTables text: String) {
+    portTargets = []
+    masqueraded = []
+    dockerSubnets = Self.words(of: text) { $0.hasSuffix(#" comment "MASQUERADE""#) }.compactMap { rule in
+      rule.drop { $0 != "saddr" }.dropFirst().first.flatMap { IPNetwork(String($0)) }
     }
   }
 

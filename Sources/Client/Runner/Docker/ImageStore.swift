@@ -43,8 +43,9 @@ final class ImageStore {
   private var owners: ImageOwners
   private let ownersFile: CollectorFile
   private let lookups: CheckLookups
-  /// The IDs of the pushed images that were loaded, by tag. With the containerd store they are not the digests.
-  private var loadedIDs: [String: String] = [:]
+  /// `TAG ID` for the last pushed images that were loaded. With the containerd store, their IDs are not their digests.
+  private var loadedIDs: [String]
+  private let loadedFile: CollectorFile
   private let settings: DockerSettings
   private let runnerSettings: RunnerSettings
   private let engine: DockerEngine
@@ -66,6 +67,8 @@ final class ImageStore {
     pulls = ImagePull(engine, tasks)
     ownersFile = CollectorFile(path: settings.records + "/image-owners")
     owners = ImageOwners(lines: ownersFile.read())
+    loadedFile = CollectorFile(path: settings.records + "/loaded-images")
+    loadedIDs = loadedFile.read()
     lookups = CheckLookups { name, completion in loop.resolve(name, completion: completion) }
   }
 
@@ -159,7 +162,7 @@ final class ImageStore {
   private func find(_ pushed: ImageReference) async -> LocalImage? {
     let tag = Self.tag(of: pushed)
     guard let local = try? await inspect(DockerImage(tag)) else { return nil }
-    return local.id.hasSuffix(pushed.digest) || local.id == loadedIDs[tag] ? local : nil
+    return local.id.hasSuffix(pushed.digest) || loadedIDs.contains("\(tag) \(local.id)") ? local : nil
   }
 
   private func fetch(_ pushed: ImageReference, _ emitEvent: (String) -> Void) async throws -> LocalImage {
@@ -179,7 +182,8 @@ final class ImageStore {
     }
     do {
       let loaded = try await upload(archive, of: image.name)[0]
-      loadedIDs[tag] = loaded.id
+      loadedIDs = loadedIDs.filter { !$0.hasPrefix(tag + " ") }.suffix(1000) + ["\(tag) \(loaded.id)"]
+      loadedFile.write(loadedIDs)
       garbageCollector.images.adopt(image: loaded.id, named: tag)
       return loaded
     } catch {
@@ -315,7 +319,7 @@ final class ImageStore {
     // Docker 20.10.24 answers 200 before it reads the archive, and puts an error into the body.
     // The containerd store names an image as loaded although it could not unpack it, as on a full disk.
     let errors =
-      lines.compactMap { $0["error"]?.string }
+      lines.compactMap(\.streamError)
       + lines.compactMap { $0["stream"]?.string }.filter { $0.hasPrefix("Error unpacking") }
     if let error = result.failure?.text ?? errors.first { throw Self.failure(loading: path, error) }
     var found: [LocalImage] = []

@@ -44,7 +44,7 @@ struct PullProgress {
   }
 
   private mutating func take(message: JSONValue) {
-    if let text = message["error"]?.string { error = text }
+    if let text = message.streamError { error = text }
     guard let status = message["status"]?.string, !status.hasPrefix("Pulling from") else { return }
     guard let id = message["id"]?.string, layers.count < Self.layersMax else { return }
     var layer = layers[id] ?? Layer()

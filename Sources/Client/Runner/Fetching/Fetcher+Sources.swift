@@ -1,6 +1,7 @@
 import Base
 import Client
 import Glibc
+import Reactor
 import Workload
 
 /// HTTP, checksums and git.
@@ -40,10 +41,13 @@ extension Fetcher {
     guard unsafe rename("decoded", file) == 0 else { throw TaskDirectory.failure("write \(file)") }
   }
 
-  /// The URL, headers and keys are passed in a file, because any user can read a command line.
-  func get(_ url: String, to file: String, bytesMax: Int64, options: [String] = [], login: S3Login? = nil)
-    throws(TaskFailure)
-  {
+  /// The URL, headers and keys are passed in a file, because any user can read a command line. `inputs` are
+  /// further options, each with the path of a file to read.
+  func get(
+    _ url: String, to file: String, bytesMax: Int64, options: [String] = [],
+    inputs: [(option: String, path: String)] = [],
+    login: S3Login? = nil
+  ) throws(TaskFailure) {
     var lines = [("url", url)] + request.artifact.headers.map { ("header", "\($0.name): \($0.value)") }
     for (option, text) in login?.settings ?? [] { lines.append((option, text)) }
     var configuration: [UInt8] = []
@@ -57,17 +61,27 @@ extension Fetcher {
       for byte in text.utf8 { configuration += byte == 0x22 || byte == 0x5C ? [0x5C, byte] : [byte] }
       configuration += "\"\n".utf8
     }
-    try store(configuration, as: "request")
+    let headers: MemoryFile = try FetchTool.memory([])
+    var files: [MemoryFile] = [try FetchTool.memory(configuration), headers]
     var words =
       [
         "curl", "--disable", "--silent", "--show-error", "--fail", "--globoff",
         "--proto", "=http,https", "--connect-timeout", "30", "--speed-limit", "1", "--speed-time", "300",
-        "--config", "request", "--dump-header", Self.responseHeaders,
+        "--config", MemoryFile.path(at: 0), "--dump-header", MemoryFile.path(at: 1),
       ] + options
+    for (option, path) in inputs {
+      guard let text: String = FileBytes.read(path, maximum: 1 << 20) else {
+        throw TaskDirectory.failure("read \(path)")
+      }
+      words += [option, MemoryFile.path(at: files.count)]
+      files.append(try FetchTool.memory(Array(text.utf8)))
+    }
     if request.artifact.isInsecure { words.append("--insecure") }
     // A disk migration follows no redirect, and sends the other node no login from `.netrc`.
     words += request.diskTasks.isEmpty ? ["--location", "--max-redirs", "10", "--netrc-optional"] : ["--noproxy", "*"]
-    do throws(TaskFailure) { try FetchTool(words, output: file).run(watching: file, bytesMax: bytesMax) } catch {
+    do throws(TaskFailure) {
+      try FetchTool(words, output: file, files: files).run(watching: file, bytesMax: bytesMax)
+    } catch {
       var failure = error
       failure.text = error.text.replacing("curl: (22) The requested URL returned error", with: "bad response code")
       if login != nil, error.exitCode == Self.responseFailure {
@@ -78,6 +92,7 @@ extension Fetcher {
       }
       throw failure
     }
+    try store(Array(headers.text(maximum: 1 << 20).utf8), as: Self.responseHeaders)
     try checkResponseStatus()
   }
 
@@ -101,7 +116,9 @@ extension Fetcher {
     let pin = request.nodeKey.isEmpty ? [] : ["--pinnedpubkey", "sha256//" + request.nodeKey]
     for (position, name) in credentials.names.enumerated() {
       let (url, options) = credentials.request(source.url, as: name)
-      do throws(TaskFailure) { return try get(url, to: file, bytesMax: limit, options: options + pin) } catch {
+      do throws(TaskFailure) {
+        return try get(url, to: file, bytesMax: limit, options: options + pin, inputs: credentials.files)
+      } catch {
         guard error.exitCode == Self.certificateFailure, position + 1 < credentials.names.count else { throw error }
       }
     }

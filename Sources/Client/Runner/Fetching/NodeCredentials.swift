@@ -21,11 +21,15 @@ public struct NodeCredentials: Hashable, Sendable {
 
   var json: JSONValue { .array(([caFile, certFile, keyFile] + names).map(JSONValue.string)) }
 
+  /// curl's options that name a file.
+  var files: [(option: String, path: String)] {
+    [("--cert", certFile), ("--key", keyFile)] + (caFile.isEmpty ? [] : [("--cacert", caFile)])
+  }
+
   /// The URL and curl's options for requesting `https://<address>/...` while verifying the certificate against `name`.
   func request(_ url: String, as name: String) -> (url: String, options: [String]) {
-    var options = ["--cert", certFile.replacing(":", with: "\\:"), "--key", keyFile]
     // Without an explicit `--capath`, curl would trust the system's CAs as well.
-    if !caFile.isEmpty { options += ["--cacert", caFile, "--capath", "/dev/null"] }
+    let options: [String] = caFile.isEmpty ? [] : ["--capath", "/dev/null"]
     let rest = url.dropFirst("https://".count)
     let address = rest.prefix { $0 != "/" }
     guard !name.isEmpty else { return (url, options) }

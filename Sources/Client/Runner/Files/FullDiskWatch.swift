@@ -42,7 +42,7 @@ public final class FullDiskWatch {
   /// Reports `.diskSurveyed` later, if a survey is due. Call it every few seconds.
   func check() {
     let now = loop.now
-    for case let path? in [directory, volumesDirectory, store.directory] {
+    for case let path? in [directory, volumesDirectory, store.directory, store.layers] {
       guard var disk = Self.usage(of: path), case let before = samples[disk.device], before?.at != now else { continue }
       samples[disk.device] = (disk.used, now)
       let perSecond = before.map { (disk.used - $0.used) / max(1, Int((now - $0.at).seconds)) } ?? 0
@@ -98,7 +98,7 @@ public final class FullDiskWatch {
           Place(.formerCopies, "\(volumesDirectory)/\($0.name)")
         }
         disk.users = Self.measure(places + copies + Self.places(in: directory), on: disk.device)
-        if Self.device(of: store.directory ?? containers.first?.path ?? "") == disk.device {
+        if Self.device(of: store.layers ?? store.directory ?? containers.first?.path ?? "") == disk.device {
           disk.users.merge(stored) { $1 }
         }
         disk.used = Self.usage(of: path)?.used ?? 0
@@ -142,7 +142,7 @@ public final class FullDiskWatch {
             ImageVolume.owner(of: $0["Name"]?.string ?? "") != nil
           }
           for path in own.compactMap({ $0["Source"]?.string }) { places.append((.containers(owner), path)) }
-          if let process = description["State"]?["Pid"]?.integer, let path = Self.writableLayer(of: process) {
+          if let process = description["State"]?["Pid"]?.integer, let path = DockerStore.writableLayer(of: process) {
             places.append((.containers(owner), path))
           }
         }
@@ -152,9 +152,11 @@ public final class FullDiskWatch {
           let name = image["RepoTags"]?.array?.first?.string ?? String((image["Id"]?.string ?? "").prefix(19))
           stored[.image(name)] = Int(clamping: (image["Size"]?.integer ?? 0) >> 20)
         }
-        ask("/system/df?type=build-cache") { usage in
+        ask("/system/df?type=build-cache&verbose=1") { usage in
+          // API 1.52 has replaced the second.
+          let records: [JSONValue] = (usage["BuildCacheUsage"]?["Items"] ?? usage["BuildCache"])?.array ?? []
           let imagesMB = stored.values.reduce(0, +)
-          stored[.buildCache] = Self.megabytes(ofCache: usage["BuildCache"]?.array ?? [], besideImages: imagesMB)
+          stored[.buildCache] = Self.megabytes(ofCache: records, besideImages: imagesMB)
         }
       }
     }
@@ -168,13 +170,6 @@ public final class FullDiskWatch {
       return Int(clamping: sizes.reduce(0, &+) >> 20)
     }
     return size(isShared: false) + max(0, size(isShared: true) - imagesMB)
-  }
-
-  /// The kernel knows it for every store that uses overlayfs, also where the engine does not describe it.
-  private static func writableLayer(of process: Int64) -> String? {
-    let root = FileBytes.read("/proc/\(process)/mounts")?.prefix { $0 != "\n" }.split(separator: " ") ?? []
-    guard root.count > 3, root[1] == "/", root[2] == "overlay" else { return nil }
-    return root[3].split(separator: ",").first { $0.hasPrefix("upperdir=/") }.map { String($0.dropFirst(9)) }
   }
 
   /// The size of the files that are younger than this. A database changes its large files all the time, so the time of

@@ -61,6 +61,9 @@ enum HostNetwork {
     }
   }
 
+  /// The tables of the family `ip`, without the elements of their sets.
+  static func ipRuleset() throws(TaskFailure) -> String { try listing(["nft", "--terse", "list", "ruleset", "ip"]) }
+
   private static func listing(_ words: [String]) throws(TaskFailure) -> String {
     let run = ProgramCall(words, outputBytesMax: 64 << 20)
     guard run.isSuccess else { throw TaskFailure(.setup, "\(words[0]): \(run.errors)") }

@@ -7,9 +7,9 @@
 /// Creates an in-memory file with these bytes, positioned at the start. Returns the descriptor or a negative errno.
 int csystem_memory_file(const void *bytes, size_t count);
 
-/// Starts a program that is searched in PATH, with these three standard streams (-1: /dev/null) and default signal
+/// Starts a program that is searched in PATH, with `count` descriptors from 0 on (-1: /dev/null) and default signal
 /// handling; if detached, in a session of its own. Returns its process ID or a negative errno.
-int csystem_spawn(char *const *arguments, char *const *environment, const int *streams, int is_detached);
+int csystem_spawn(char *const *arguments, char *const *environment, const int *streams, int count, int is_detached);
 
 /// Kills the processes of the cgroup at this path. With cgroups v1, one that is forking may escape.
 void csystem_kill_group(const char *group);

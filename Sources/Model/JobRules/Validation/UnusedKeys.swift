@@ -154,10 +154,10 @@ public struct UnusedKeys {
       reportUnused("the special bit in template.perms", place, "no file is made set-user-ID, set-group-ID or sticky")
     }
     if ["docker", "podman"].contains(task.driver) { checkContainerDestinations(of: task, place) }
-    guard task.driver == "exec" else { return }
     if task.volumeMounts.contains(where: { !$0.selinuxLabel.isEmpty }) {
-      reportUnused("volume_mount.selinux_label", place, "the driver \"exec\" relabels no files")
+      reportUnused("volume_mount.selinux_label", place, "nomadd labels the volumes that it has made, and no others")
     }
+    guard task.driver == "exec" else { return }
     if task.volumeMounts.contains(where: { $0.propagation == "bidirectional" }) {
       reportUnused(
         "volume_mount.propagation_mode = \"bidirectional\"", place, "no mount of an exec task reaches the host")

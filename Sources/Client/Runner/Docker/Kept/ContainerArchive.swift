@@ -1,5 +1,6 @@
 import Base
 import Client
+import Descriptors
 import Glibc
 import HTTP
 import Reactor
@@ -7,7 +8,7 @@ import Reactor
 /// A path of a container, which the engine hands out as a tar archive.
 struct ContainerArchive: Sendable {
   private let path: String
-  private let url: String
+  private let target: String
   private let socket: String
   private let isMissing: Bool
   private let isFolder: Bool
@@ -20,7 +21,7 @@ struct ContainerArchive: Sendable {
     isMissing = found.failure != nil
     // With the dot, the engine follows a link to a folder, and refuses a file.
     isFolder = try await engine.response("HEAD", address(path + "/.")).failure == nil
-    url = "http://engine" + address(isFolder ? path + "/." : path)
+    target = address(isFolder ? path + "/." : path)
     socket = engine.socket
   }
 
@@ -34,8 +35,14 @@ struct ContainerArchive: Sendable {
     if isMissing { return }
     let file: String = place + ".tar"
     defer { unsafe unlink(file) }
-    try ProgramCall.require("curl")
-    try KeptVolume.run(["curl", "-q", "-sSf", "--noproxy", "*", "--unix-socket", socket, "-o", file, url])
+    let output: Int32 = unsafe open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+    guard output >= 0 else { throw VolumeFailure(cannot: "create \(file)") }
+    defer { close(output) }
+    do throws(HTTPRequestFailure) {
+      try BlockingEngine(socket: socket).sendRequest("GET", target) { Descriptor.writeAll($0, to: output) }
+    } catch {
+      throw VolumeFailure(error.text)
+    }
     // The engines begin the names in different ways.
     let exclusions: [String] = skipped.flatMap { path in ["./", "/", ""].map { "--exclude=\($0)\(path)" } }
     let options: [String] = ["--numeric-owner", "--anchored", "--no-wildcards"] + exclusions
