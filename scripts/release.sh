@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Prints what a release says of the version of the sources. Argument: version, date or notes. Until the changelog dates
-# that version, it has no notes, and its date is that of the last commit.
+# Prints what a release says of the version of the sources. Argument: version, date, notes or images, which are
+# those of the ingress. Until the changelog dates that version, it has no notes, and its date is that of the last commit.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -9,6 +9,7 @@ heading=$(grep -m 1 "^## \[$version\] - [0-9-]*$" CHANGELOG.md) || true
 
 case ${1:-} in
 version) echo "$version" ;;
+images) grep 'var defaultImage' Sources/Programs/Ingress/IngressJob.swift | grep -o '[a-z/]*:v[0-9.]*' ;;
 date)
   if [ -n "$heading" ]; then
     echo "${heading##* }"
@@ -25,7 +26,7 @@ notes)
   awk -v heading="$heading" '/^## / { wanted = $0 == heading; next } wanted' CHANGELOG.md
   ;;
 *)
-  echo "usage: release.sh version|date|notes" >&2
+  echo "usage: release.sh version|date|notes|images" >&2
   exit 1
   ;;
 esac

@@ -48,10 +48,25 @@ jobs:
           include-hidden-files: true
           if-no-files-found: error
 
+  # No test meets a registry, and a tag that does not exist would fail every `nomad ingress init`.
+  images:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+      - name: Pull the images of the ingress for both processors, and run them as its jobs do
+        run: |
+          { read -r traefik && read -r lego; } < <(scripts/release.sh images)
+          for platform in linux/arm64 linux/amd64; do
+            docker pull --platform "$platform" "$traefik"
+            docker pull --platform "$platform" "$lego"
+          done
+          docker run --rm --entrypoint traefik "$traefik" version
+          docker run --rm --entrypoint /bin/sh "$lego" -ec 'PATH=$PATH:/; sleep 0.2; timeout 60 lego --version'
+
   publish:
-    needs: build
+    needs: [build, images]
     # A failure on Arm holds back no other package. A build that has failed uploads nothing.
-    if: ${{ !cancelled() }}
+    if: ${{ !cancelled() && needs.images.result == 'success' }}
     runs-on: ubuntu-24.04
     environment: release
     permissions:

@@ -11,9 +11,11 @@ package struct FormerOptions {
   package private(set) var values: [String: [String]] = [:]
   /// The certificates of `-acme-ca` in PEM. Their file may be on another machine.
   package private(set) var authorities: String?
+  /// See `ImagePin.standard`. Empty before the first `init`.
+  package private(set) var standardImages: [IngressJob: String] = [:]
 
   /// Finds nothing before the first `init`.
-  package init(_ client: IngressClient) throws {
+  package init(_ client: IngressClient, at unixSeconds: Int64) throws {
     let settings = try client.read(IngressClient.Path.settings).items
     guard !settings.isEmpty else { return }
     func task(of job: IngressJob) throws -> JSONValue {
@@ -34,7 +36,8 @@ package struct FormerOptions {
       "traefik-image": text(traefik["Config"]?["image"]), "lego-image": text(lego["Config"]?["image"]),
     ]
     for name in setting("options").map({ String($0.dropFirst()) }) { values[name] = found[name] ?? [] }
-    values["email"] = text(lego["Env"]?["ACME_EMAIL"])
+    values["email"] = lego["Env"]?["ACME_EMAIL"]?.string.map { [$0] }
+    for job in IngressJob.allCases { standardImages[job] = try ImagePin.standard(for: job, client, at: unixSeconds) }
     values["domain"] = setting("domains")
     authorities = lego.rows("Templates").first { $0.text("DestPath") == "local/ca.pem" }?.text("EmbeddedTmpl")
   }

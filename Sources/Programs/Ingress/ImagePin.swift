@@ -6,6 +6,21 @@ enum ImagePin {
   /// The image without its digest.
   static func name(of image: String) -> String { String(image.prefix { $0 != "@" }) }
 
+  /// The image for a job whose operator has chosen none. That is the default, unless the job has a later version of it:
+  /// Traefik's releases fix holes, and add options that jobs may use by now. An image that no registry has confirmed
+  /// and that runs nowhere may not exist, and is replaced.
+  static func standard(for job: IngressJob, _ client: IngressClient, at now: Int64) throws -> String {
+    let stored: String =
+      try client.find("/v1/job/" + job.rawValue, as: JobView.self)?.image(ofTask: job.container) ?? ""
+    let prefix: Substring = job.defaultImage.prefix { $0 != "." }
+    func version(_ image: String) -> [Int] { image.split(separator: ".").dropFirst().compactMap { Int($0) } }
+    guard stored.hasPrefix(prefix + "."),
+      version(job.defaultImage).lexicographicallyPrecedes(version(name(of: stored))),
+      try stored.contains("@") || !IngressJobHealth(job, client, at: now).workingNodes.isEmpty
+    else { return job.defaultImage }
+    return name(of: stored)
+  }
+
   /// Has a node ask the registry. Without a digest it warns, and returns the image as it is.
   static func pinned(_ image: String, _ client: IngressClient, _ call: any IngressCall) -> String {
     guard !image.contains("@") else { return image }

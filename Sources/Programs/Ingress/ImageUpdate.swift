@@ -26,7 +26,9 @@ package struct ImageUpdate {
     let given = settings.items["options", default: ""].split(separator: " ").map(String.init)
     let former = stored.image(ofTask: job.container)
     let keepsChoice = chosen == nil && given.contains(flag) && ImagePin.name(of: former) != job.defaultImage
-    let wanted = keepsChoice ? former : chosen ?? job.defaultImage
+    let standard: String =
+      chosen == nil ? try ImagePin.standard(for: job, client, at: call.unixSeconds) : job.defaultImage
+    let wanted = keepsChoice ? former : chosen ?? standard
     var image = ImagePin.pinned(wanted, client, call)
     // A registry that does not answer must not take a pin away.
     if former.hasPrefix(image + "@") { image = former }
@@ -53,7 +55,7 @@ package struct ImageUpdate {
       }
     }
     // A later `init` must not undo the choice by leaving the flag out.
-    if given.contains(flag) != (wanted != job.defaultImage) {
+    if given.contains(flag) != (keepsChoice || wanted != standard) {
       let names = given.contains(flag) ? given.filter { $0 != flag } : given + [flag]
       settings.items["options"] = names.isEmpty ? nil : names.joined(separator: " ")
       try client.write(settings.items, to: IngressClient.Path.settings, at: settings.index)

@@ -18,8 +18,9 @@ package enum IngressJob: String, CaseIterable {
   var group: String { self == .ingress ? "proxy" : "issuer" }
   /// The task that runs an image.
   var container: String { self == .ingress ? "traefik" : "lego" }
-  /// lego 5 has other arguments and files than `OrderSpool.script` expects.
-  package var defaultImage: String { self == .ingress ? "traefik:v3.8.3" : "goacme/lego:v4.35.2" }
+  /// The system tests run these minor versions, and check that. lego 5 has other arguments and files than
+  /// `OrderSpool.script` expects.
+  package var defaultImage: String { self == .ingress ? "traefik:v3.7.20" : "goacme/lego:v4.35.2" }
 
   /// Every workload identity may read services, so no rule is needed for that.
   func policies(for settings: IngressSettings) -> [Policy] {
@@ -224,6 +225,8 @@ package enum IngressJob: String, CaseIterable {
 
   private static func issuer(_ options: IngressOptions) -> String {
     let arguments = ["--server=" + options.settings.acmeServer] + options.challengeArguments
+    let setup: String = "  ACME_SETUP = \"\(options.settings.acmeSetup)\""
+    let account: String = "  ACME_EMAIL = \"\(options.email)\"\n  ACME_HOST  = \"\(options.accountDirectory)\""
     return #"""
       job "certificates" {
         namespace = "ingress"
@@ -260,9 +263,7 @@ package enum IngressJob: String, CaseIterable {
           task "issuer" {
             \#(indented(cliTask("issuer", "/alloc/data"), by: 6))
 
-            env {
-              ACME_SETUP = "\#(options.settings.acmeSetup)"
-            }
+            \#(indented(environment(setup, authoritiesIn: "ACME_CA", options), by: 6))
           }
 
           # Takes the issuer's signing requests to the CA.
@@ -279,7 +280,7 @@ package enum IngressJob: String, CaseIterable {
               ]
             }
 
-            \#(indented(environment(options), by: 6))
+            \#(indented(environment(account, authoritiesIn: "LEGO_CA_CERTIFICATES", options), by: 6))
 
             template {
               destination = "secrets/account.key"
@@ -315,14 +316,15 @@ package enum IngressJob: String, CaseIterable {
       """#
   }
 
-  private static func environment(_ options: IngressOptions) -> String {
-    let account = "  ACME_EMAIL = \"\(options.email)\"\n  ACME_HOST  = \"\(options.accountDirectory)\""
-    guard let authorities = options.authorities else { return "env {\n\(account)\n}" }
+  /// An `env` block with these lines. With `-acme-ca`, the task also gets its file, whose path is in `variable`.
+  private static func environment(_ lines: String, authoritiesIn variable: String, _ options: IngressOptions) -> String
+  {
+    guard let authorities = options.authorities else { return "env {\n\(lines)\n}" }
     return """
       env {
-      \(account)
+      \(lines)
 
-        LEGO_CA_CERTIFICATES = "/local/ca.pem"
+        \(variable) = "/local/ca.pem"
       }
 
       template {

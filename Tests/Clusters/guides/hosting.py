@@ -93,8 +93,7 @@ def images(traefik):
     nginx.add_text("/etc/nginx/conf.d/default.conf", "server { root /usr/share/nginx/html; }\n")
     nginx.add_text("/etc/passwd", "root:x:0:0::/:/bin/sh\n").add_text("/etc/group", "root:x:0:\n")
     nginx.place("/var/lib/nginx/body")
-    return [app, nginx, Image("busybox:1"), Image(acme.TRAEFIK_IMAGE).add_program(traefik),
-            Image(acme.LEGO_IMAGE).add_program("/usr/bin/lego")]
+    return [app, nginx, Image("busybox:1"), *acme.images(traefik)]
 
 
 class Site:
@@ -326,7 +325,7 @@ def every_block_was_run(_):
 
 
 @marks.docker
-@marks.peers("traefik")
+@marks.peers("traefik", "lego")
 @marks.lasts(4)
 def test_hosting(package, options):
     site = Site(options)

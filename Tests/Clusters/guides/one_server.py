@@ -30,8 +30,7 @@ def make_hosts(options):
         (host.root / "shop").mkdir()
         for name, text in FILES.items():
             (host.root / "shop" / name).write_text(text)
-    start_docker(hosts, [Image("base"), Image(acme.TRAEFIK_IMAGE).add_program(options.traefik),
-                         Image(acme.LEGO_IMAGE).add_program("/usr/bin/lego")])
+    start_docker(hosts, [Image("base"), *acme.images(options.traefik)])
     return hosts
 
 
@@ -41,7 +40,7 @@ def visit(host, name, options=""):
 
 
 @marks.docker
-@marks.peers("traefik")
+@marks.peers("traefik", "lego")
 @marks.lasts(4)
 def test_one_server(package, options):
     *hosts, nameless = make_hosts(options)

@@ -12,7 +12,7 @@ from guides.reading import section
 from guides.tutorial import world
 from harness import Steps, acme, eventually, expect, expect_in, in_turn, marks, sandbox
 from harness.host import Host
-from harness.images import Image, start_docker
+from harness.images import start_docker
 
 PROGRAMS = {
     "gunicorn": """if grep -q crashing /edition; then echo 'fatal: SMTP_URL is not set'; exit 1; fi
@@ -62,8 +62,7 @@ class Site:
             for name in sh cat grep httpd nc sleep timeout wget; do ln -s busybox shop/root/bin/$name; done
             mkdir -p bin && cp -a shop/root image && cp {sandbox.ROOT}/Tests/Clusters/jobs/engines/registry.py .
             python3 serve.py </dev/null >registry.log 2>&1 &""")
-        ingress = [Image(acme.TRAEFIK_IMAGE).add_program(options.traefik),
-                   Image(acme.LEGO_IMAGE).add_program("/usr/bin/lego")]
+        ingress = acme.images(options.traefik)
         start_docker([host], ingress, "--registry-mirror http://127.0.0.1:5000")
         pebble = world.start_ca([host])
         acme.set_record("add-a", host=STAGING, addresses=[host.address])
@@ -300,7 +299,7 @@ def an_image_is_pushed_and_a_job_file_is_deployed(site):
 
 
 @marks.docker
-@marks.peers("postgres", "traefik")
+@marks.peers("postgres", "traefik", "lego")
 @marks.lasts(6)
 def test_releasing(package, options):
     in_turn(STEPS, Site(options))

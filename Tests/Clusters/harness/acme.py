@@ -9,12 +9,13 @@ import ssl
 import subprocess
 import threading
 
-from . import sandbox
+from . import peers, sandbox
 from .agent import fetch
 from .expectations import eventually
+from .images import Image
 
-# The names that the ingress asks for. The tests fill them with the older versions that conda-forge and Debian have.
-TRAEFIK_IMAGE, LEGO_IMAGE = "traefik:v3.8.3", "goacme/lego:v4.35.2"
+# The names that the ingress asks for. The tests fill them with programs of the same minor versions.
+TRAEFIK_IMAGE, LEGO_IMAGE = subprocess.check_output([sandbox.ROOT / "scripts/release.sh", "images"], text=True).split()
 DNS_PASSWORD = 'a "secret" $word'
 # Lets a test hold an order at its start, by creating the file `hold` in the allocation's directory.
 HOLDING_LEGO = '#!/bin/sh\nwhile [ -e /alloc/hold ]; do sleep 0.2; done\nexec /usr/bin/lego "$@"\n'
@@ -81,12 +82,18 @@ def install_cli(programs):
         cp {programs}/nomad $(ldd {programs}/nomad | grep -o '/[^ ]*/swift/[^ ]*') /usr/local/sbin""")
 
 
+def images(traefik):
+    """Those of the ingress, for `images.start_docker`. The test needs the peer `lego` too."""
+    return [Image(TRAEFIK_IMAGE).add_program(traefik), Image(LEGO_IMAGE).add_program(peers.path("lego"))]
+
+
 def start_docker(host, traefik):
     """Starts Docker on a `Host`, with the images of Traefik and lego under their makers' names and paths."""
     root = pathlib.Path(sandbox.HOME, "image")
     if not root.exists():
         sandbox.make_image()
-        sandbox.shell(f"cp --parents /usr/bin/lego $(ldd /usr/bin/lego | grep -o '/[^ ]*') {root}")
+        lego = peers.path("lego")
+        sandbox.shell(f"install -D {lego} {root}/usr/bin/lego; cp --parents $(ldd {lego} | grep -o '/[^ ]*') {root}")
         wrapper = root / "usr/local/bin/lego"
         wrapper.parent.mkdir(parents=True)
         wrapper.write_text(HOLDING_LEGO)

@@ -5,9 +5,8 @@ The everyday ones are in guides/releasing.py.
 import json
 import re
 
-from harness import eventually, expect, expect_in, marks, sandbox
+from harness import acme, eventually, expect, expect_in, marks, sandbox
 from harness.current import CurrentHost
-from harness.images import Image
 from harness.steps import Steps, in_turn
 from jobs.compose import make_host
 from network.private.stable import nginx_image
@@ -105,6 +104,23 @@ def the_owner_starts_it_with_one_command(site):
     expect_in(site.run("nomad deploy -dry-run"), "default--shop-data")
     expect(site.volumes(), [])
     expect_in(site.run("unset NOMAD_INVITATION; nomad deploy"), "migrating to one", "port 8080")
+    site.serves("one hunter2-a store 1 one")
+
+
+@STEPS.add
+def a_new_agent_finds_the_pushed_image_in_the_engine(site):
+    """With the containerd store of Docker 28.5.2, an image's ID is not the digest of its configuration."""
+    (web,) = site.instances("web")
+    site.host.run("systemctl restart nomadd")
+    site.host.ask(f"nomad alloc restart {web}")
+
+    def check():
+        events = site.host.api(f"/v1/allocation/{web}")["TaskStates"]["web"]["Events"]
+        kinds = [each["Type"] for each in events]
+        expect((kinds[-1], "Restarting" in kinds), ("Started", True))
+        return events[kinds.index("Restarting"):]
+
+    expect("pushed image" in json.dumps(eventually(check)), False)
     site.serves("one hunter2-a store 1 one")
 
 
@@ -391,9 +407,7 @@ def an_archive_reads_only_itself(site):
 
 
 @marks.docker
-@marks.peers("traefik", "current_host")
+@marks.peers("traefik", "lego", "current_host")
 @marks.lasts(6)
 def test_rarer_deploys(package, options):
-    ingress = [Image("traefik:v3.8.3").add_program(options.traefik),
-               Image("goacme/lego:v4.35.2").add_program("/usr/bin/lego")]
-    in_turn(RARER, Site(*ingress))
+    in_turn(RARER, Site(*acme.images(options.traefik)))

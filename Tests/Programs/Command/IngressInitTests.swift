@@ -91,4 +91,27 @@ import Testing
     #expect(!cluster.initialize("") && cluster.agent.errors.contains("-upload-timeout, -traefik-image"))
     #expect(cluster.initialize("-upload-timeout 1m -traefik-image traefik:own"))
   }
+
+  /// As `ValidEmail` in Boulder's `policy/pa.go` (v0.20260804.0) does.
+  @Test(arguments: ["you@example.com", "a@EXAMPLE.org", "root@localhost", "a@host.local", "a..b@shop.de", "a@b_c.de"])
+  func `an address that Let's Encrypt refuses is refused first, and none is needed`(address: String) {
+    let fresh = Cluster()
+    #expect(!fresh.initialize("-domain example.com -email " + address) && fresh.agent.errors.contains("refuses"))
+    #expect(fresh.initialize("-domain example.com") && fresh.initialize("-email me@mail.example.com"))
+    #expect(fresh.initialize("") && fresh.files[1].contains("me@mail"))
+    #expect(fresh.initialize("-email=") && fresh.initialize("") && !fresh.files[1].contains("me@mail"))
+  }
+
+  @Test(arguments: [("traefik:v3.8.3@sha256:ab", true), ("traefik:v3.8.3", false), ("traefik:v3.7.9@sha256:ab", false)])
+  func `a later Traefik that exists is not taken back`(image: String, stays: Bool) throws {
+    let fresh = Cluster()
+    try #require(fresh.initialize("-domain example.com -traefik-image " + image))
+    // To a former version, that was the default.
+    let settings = fresh.settings.text().replacing("-traefik-image", with: "")
+    fresh.stored["/v1/var/settings"] = ["Items": try JSONValue(parsing: Array(settings.utf8))]
+    fresh.stored["/v1/job/ingress/summary"] = [:]
+    #expect(fresh.initialize("") && fresh.files[0].contains(image) == stays, "\(fresh.agent.errors)")
+    _ = fresh.agent.run("ingress update -timeout 0s")
+    #expect(fresh.files[0].contains(image) == stays && !fresh.settings.text("options").contains("image"))
+  }
 }

@@ -131,6 +131,54 @@ import Testing
     #expect(world.status.state == .valid)
   }
 
+  /// The message is in the form of Boulder's `ratelimits/limiter.go` (v0.20260804.0). `start` is 2027-01-15T08:00:00Z.
+  @Test(arguments: [
+    ("2027-01-16 18:00:00", Int64(34 * 3600 + 1)), ("2027-01-15 08:00:01", 30), ("2099-01-01 00:00:00", 8 * 86400),
+  ])
+  func `a rate limit is waited out as the CA says, while other names go on`(end: String, seconds: Int64) throws {
+    var world = try World()
+    world.refusal = "urn:ietf:params:acme:error:rateLimited :: too many certificates, retry after \(end) UTC: see there"
+    try world.run()
+    #expect(world.status.state == .failed && world.status.retryAt == Self.start + seconds)
+    world.names.append("other.example.com")
+    #expect(world.machine().next(at: world.now) == .draft(CertificateRecord(name: "other.example.com")))
+    world.names.removeLast()
+    try world.run(after: seconds - 1)
+    #expect(world.orderCount == 1)
+    try world.run(after: 1)
+    #expect(world.orderCount == 2 && world.records[Self.name]?.attempts == 1)
+  }
+
+  @Test func `an exhausted quota of sslip_io is answered with the other service`() {
+    let log = "urn:ietf:params:acme:error:rateLimited :: too many certificates"
+    let remedy = OrderFailure(log: log, name: "1-2-3-4.sslip.io", usesDNSChallenge: false).problem.remedy
+    #expect(remedy.contains("-domain nip.io") && remedy.contains("1-2-3-4.nip.io"))
+  }
+
+  /// The answers are in the form of RFC 9773, sections 3 and 4.2.
+  @Test func `the CA is asked about renewals as often as it says, and its window counts`() throws {
+    var world = try World()
+    try world.run()
+    var advice = RenewalAdvice()
+    func ask(after seconds: Int64, window day: String) throws -> Bool? {
+      world.now += seconds
+      guard let record = advice.next(of: world.machine(), at: world.now) else { return nil }
+      return try advice.ask(about: record, at: world.now) { url in
+        let body =
+          url == "https://ca"
+          ? #"{"renewalInfo":"https://ca/info"}"#
+          : #"{"suggestedWindow":{"start":"\#(day)T00:00:00Z","end":"\#(day)T01:00:00Z"}}"#
+        return HTTPResponse(status: 200, headers: [HTTPHeader("retry-after", "3600")], body: Array(body.utf8))
+      }
+    }
+    #expect(try ask(after: 0, window: "2027-03-15") == false)
+    #expect(try ask(after: 3599, window: "2027-01-01") == nil)
+    #expect(try ask(after: 1, window: "2027-01-01") == true)
+    #expect(try ask(after: 3600, window: "2027-01-01") == nil)
+    #expect(throws: ClientError.self) { try ask(after: 6 * 3600, window: "never") }
+    #expect(try ask(after: 3600, window: "2027-01-01") == nil)
+  }
+
   @Test func `a refused name is tried five times in its first hour, even if its service comes and goes`() throws {
     var world = try World()
     world.refusal = "urn:ietf:params:acme:error:dns :: NXDOMAIN"

@@ -65,8 +65,10 @@ struct CertificateRecord: Equatable {
   var attempts: UInt8 = 0
   /// No order is placed before this time, in Unix seconds.
   var retryAt: Int64 = 0
+  /// The CA itself has named `retryAt`.
+  var isRateLimited: Bool = false
   var failure: IngressProblem?
-  /// Set by `nomad ingress renew`.
+  /// Set by `nomad ingress renew`, or on the advice of the CA.
   var isRenewalRequested = false
 
   var isBroken: Bool { pair != nil && pair?.validity == nil }
@@ -100,6 +102,7 @@ extension CertificateRecord {
     failure = items["cause"].map { IngressProblem($0, remedy: items["remedy", default: ""]) }
     failure?.needsOperator = items["needs_operator"] != nil
     isRenewalRequested = items["renew"] != nil
+    isRateLimited = items["rate_limited"] != nil
   }
 
   var items: [String: String] {
@@ -107,7 +110,7 @@ extension CertificateRecord {
       "crt": pair?.chain, "key": pair?.key, "issued_by": issuedBy, "ordered_from": orderedFrom, "order": order,
       "next_key": nextKey, "attempts": "\(attempts)", "retry_at": "\(retryAt)", "cause": failure?.cause,
       "remedy": failure?.remedy, "needs_operator": failure?.needsOperator == true ? "true" : nil,
-      "renew": isRenewalRequested ? "true" : nil,
+      "renew": isRenewalRequested ? "true" : nil, "rate_limited": isRateLimited ? "true" : nil,
     ]
     return all.compactMapValues { $0 }
   }

@@ -21,6 +21,9 @@ struct IssuerMachine {
   /// 600 seconds, so that the previous attempt has ended before the next one starts.
   static let uncertaintyDelaySeconds: Int64 = 900
   static let delaySecondsMax: Int64 = 86400
+  /// Bounds the pause that a CA asks for. Let's Encrypt's longest limits last a week, and one that all users of a domain
+  /// share is said to end in a second again and again.
+  static let rateLimitSeconds: ClosedRange<Int64> = 30...(8 * 86400)
   /// How far the clocks of two issuers may differ.
   private static let clockSkewSecondsMax: Int64 = 3600
 
@@ -77,6 +80,7 @@ struct IssuerMachine {
     record.nextKey = key
     record.retryAt = now + Self.delay(from: Self.uncertaintyDelaySeconds, after: record.attempts)
     record.isRenewalRequested = false
+    record.isRateLimited = false
     return record
   }
 
@@ -137,6 +141,13 @@ struct IssuerMachine {
       record.order = nil
       record.failure = failure.problem
       record.retryAt = now + Self.delay(from: firstDelay, after: record.attempts)
+      if let end: Int64 = failure.rateLimitEnd {
+        record.retryAt =
+          now + min(max(end + 1 - now, Self.rateLimitSeconds.lowerBound), Self.rateLimitSeconds.upperBound)
+        record.isRateLimited = true
+        // The CA has not tried this order, so it must not lengthen the delay after a later refusal.
+        record.attempts = max(2, record.attempts) - 1
+      }
       return .store(record)
     }
   }
@@ -164,7 +175,8 @@ struct IssuerMachine {
   /// certificate might expire before it.
   private func isDelayed(_ record: CertificateRecord, at now: Int64) -> Bool {
     let life = record.attempts == 0 ? record.pair?.validity?.count : nil
-    let longest = life.map { Int64($0 / 3) } ?? Self.delaySecondsMax
+    let usual: Int64 = life.map { Int64($0 / 3) } ?? Self.delaySecondsMax
+    let longest: Int64 = record.isRateLimited ? Self.rateLimitSeconds.upperBound : usual
     return now < record.retryAt && record.retryAt - now <= longest + Self.clockSkewSecondsMax
   }
 

@@ -1,6 +1,7 @@
 import APIClient
 import Base
 import Crypto
+import Descriptors
 import HTTP
 import IngressRecords
 import Workload
@@ -20,6 +21,7 @@ package struct IssuerTask {
   private var proxies: ProxyReader
   private var outcome = OutcomeMachine()
   private var heartbeat = IssuerHeartbeat()
+  private var advice: RenewalAdvice = RenewalAdvice()
   /// Nil until the stored report has been read.
   private var traffic: TrafficMachine?
   private var countedAt: Int64 = 0
@@ -81,7 +83,34 @@ package struct IssuerTask {
       try client.update(IngressClient.Path.heartbeat, to: next.items)
       heartbeat = next
     }
-    return false
+    return try followAdvice(for: machine, at: now)
+  }
+
+  /// Asks the CA about one certificate, if that is due. Returns whether it has asked.
+  private mutating func followAdvice(for machine: IssuerMachine, at now: Int64) throws -> Bool {
+    guard var record: CertificateRecord = advice.next(of: machine, at: now) else { return false }
+    do {
+      record.isRenewalRequested = try advice.ask(about: record, at: now) { [call] in try Self.get($0, call) }
+    } catch {
+      call.printError("The CA has not said when to renew \(record.name): \(FailureLog.text(of: error))")
+    }
+    guard record.isRenewalRequested else { return true }
+    try store(record)
+    call.printResult("The CA wants the certificate for \(record.name) replaced.")
+    return true
+  }
+
+  private static func get(_ url: String, _ call: any IngressCall) throws -> HTTPResponse {
+    guard url.hasPrefix("https://"), url.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
+      throw ClientError(text: "\(url.quoted) is no address with HTTPS")
+    }
+    var tls: CommandTLS = CommandTLS()
+    if let path: String = call.environment("ACME_CA") {
+      tls.authorities = try Certificate.all(inPEM: String(decoding: readFile(path), as: UTF8.self))
+    }
+    let authority: APIClient = APIClient(address: try Address(url), transport: call.transport, tls: tls)
+    let path: String = String(url.trimmingPrefix("https://").drop { $0 != "/" })
+    return try authority.withShortTimeouts.send("GET", path.isEmpty ? "/" : path)
   }
 
   private mutating func claims(_ settings: IngressSettings) throws -> [NameClaim] {

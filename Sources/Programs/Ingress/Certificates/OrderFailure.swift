@@ -1,5 +1,6 @@
 import APIClient
 import Base
+import Wire
 
 /// Explains why lego has delivered no certificate. lego has one exit code for all errors, so this reads its log.
 struct OrderFailure {
@@ -12,6 +13,7 @@ struct OrderFailure {
     case notPresented = "error presenting token"
     case notPropagated = "time limit exceeded"
     case unknownFlag = "flag provided but not defined"
+    case needsAddress = "You have to pass an account"
     case validated = "Validations succeeded"
   }
 
@@ -20,6 +22,12 @@ struct OrderFailure {
   static let publicPatterns = Phrase.allCases.map { phrase in
     phrase.rawValue + ([.acmeError, .noDirectory, .missingCredentials].contains(phrase) ? ".*" : "")
   }
+
+  /// What lego logs as soon as the CA has asked for a pause.
+  static let rateLimit: String = Phrase.acmeError.rawValue + "rateLimited"
+
+  /// Two services that give every IP address a name. All users of each share one quota at Let's Encrypt.
+  private static let sharedDomains: [String: String] = ["sslip.io": "nip.io", "nip.io": "sslip.io"]
 
   private static let readLog =
     "run 'nomad exec -namespace ingress -task lego -job certificates cat /secrets/failure.log' for details"
@@ -34,6 +42,15 @@ struct OrderFailure {
       || text(after: .acmeError)?.hasPrefix("rateLimited") == true
   }
 
+  /// When the CA's rate limit ends, in Unix seconds. lego does not log the header `Retry-After`, but Let's Encrypt
+  /// repeats it in its message, as `retry after 2027-01-31 23:59:59 UTC`.
+  var rateLimitEnd: Int64? {
+    guard let error: String = text(after: .acmeError), error.hasPrefix("rateLimited"),
+      let start: String.Index = error.firstRange(of: "retry after ")?.upperBound
+    else { return nil }
+    return GoTime(text: String(error[start...].prefix(19)).replacing(" ", with: "T") + "Z")?.wall.unixSeconds
+  }
+
   var problem: IngressProblem {
     if let error = text(after: .acmeError) { return refusal(error) }
     if let detail = text(after: .noDirectory) {
@@ -45,6 +62,11 @@ struct OrderFailure {
       return IngressProblem(
         "The image does not have lego 4.",
         forOperator: "Run 'nomad ingress update -lego-image \(IngressJob.certificates.defaultImage)', \(thenRenew)")
+    }
+    if text(after: .needsAddress) != nil {
+      return IngressProblem(
+        "This older lego needs an e-mail address.", forOperator: "Run 'nomad ingress init -email ADDRESS', \(thenRenew)"
+      )
     }
     if text(after: .unknownProvider) != nil {
       return IngressProblem(
@@ -79,8 +101,12 @@ struct OrderFailure {
         : "Point all A and AAAA records of the name at this cluster's hosts and open port 80"
       return IngressProblem("The CA could not validate \(name) (\(detail)).", forOperator: "\(repair), \(thenRenew)")
     case "rateLimited":
+      let alternative: String? = Self.sharedDomains.first { name.hasSuffix("." + $0.key) }.map { own, other in
+        ", or run 'nomad ingress init -domain \(other)' and use the name \(name.dropLast(own.count))\(other)"
+      }
       return IngressProblem(
-        "The CA is rate-limiting orders for \(name) (\(detail)).", remedy: "Wait for the next attempt.")
+        "The CA is rate-limiting orders for \(name) (\(detail)).",
+        remedy: "Wait for the next attempt\(alternative ?? "").")
     default:
       return IngressProblem(
         "The CA has refused the order for \(name) (\(detail)).",
@@ -94,7 +120,7 @@ struct OrderFailure {
   private func text(after phrase: Phrase) -> String? {
     let line = log.split(separator: "\n").last { $0.hasPrefix(phrase.rawValue) && !$0.contains("error:badNonce") }
     return line.map { line in
-      String(line.dropFirst(phrase.rawValue.count).drop { " :".contains($0) }.prefix(300)).withoutControls()
+      String(line.dropFirst(phrase.rawValue.count).drop { " :".contains($0) }.prefix(500)).withoutControls()
     }
   }
 }

@@ -51,15 +51,19 @@ struct OrderSpool {
     set -eu
     # Some versions of the image have lego in the root directory.
     PATH=$PATH:/
-    # The shell runs this trap only after lego has ended, so an order gets the kill_timeout to finish.
-    trap 'exit 0' INT TERM
+    # An order gets the kill_timeout to finish.
+    stopped=
+    trap 'stopped=1' INT TERM
+    # This is lego's name for an account without an address.
+    account=$ACME_EMAIL
+    [ -n "$account" ] || account=noemail@example.com
     # A new account key restarts this task, and lego must not use it with the registration of the former key.
     rm -rf /secrets/lego/accounts
-    mkdir -p "/secrets/lego/accounts/$ACME_HOST/$ACME_EMAIL/keys"
-    cp /secrets/account.key "/secrets/lego/accounts/$ACME_HOST/$ACME_EMAIL/keys/$ACME_EMAIL.key"
+    mkdir -p "/secrets/lego/accounts/$ACME_HOST/$account/keys"
+    cp /secrets/account.key "/secrets/lego/accounts/$ACME_HOST/$account/keys/$account.key"
     ln -sfn /alloc/data /secrets/lego/certificates
     cd /alloc/data
-    while true; do
+    while [ -z "$stopped" ]; do
       # An order that has been started is reported, and never started again.
       for file in *.running; do
         [ -e "$file" ] || continue
@@ -77,8 +81,15 @@ struct OrderSpool {
         [ -e "$file" ] || continue
         id=$(basename "$file" .csr)
         mv "$file" "$id.running"
+        : >/secrets/order.log
         timeout 600 lego --accept-tos --email "$ACME_EMAIL" --path /secrets/lego --csr "$id.running" \
-          --filename "$id" "$@" run >/secrets/order.log 2>&1 || echo "The order $id has failed."
+          --filename "$id" "$@" run >/secrets/order.log 2>&1 &
+        # lego would wait out a rate limit, for days if need be, and hold up all other names.
+        while kill -0 $! 2>/dev/null; do
+          if grep -q '\#(OrderFailure.rateLimit)' /secrets/order.log; then kill $! 2>/dev/null || break; fi
+          sleep 0.2
+        done
+        wait $! || echo "The order $id has failed."
         continue 2
       done
       sleep 1

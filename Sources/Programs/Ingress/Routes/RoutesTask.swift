@@ -39,6 +39,7 @@ package struct RoutesTask {
 
   /// Answers one request at a time, which is how Traefik sends them.
   package mutating func serve(at path: String) throws(SystemError) -> Never {
+    labelSocketsForContainers()
     let listener = try Self.listen(at: path)
     signal(SIGPIPE, SIG_IGN)
     while true {
@@ -200,5 +201,16 @@ package struct RoutesTask {
       throw SystemError(text: "listen \(path): \(systemMessage(errno))")
     }
     return listener
+  }
+
+  /// With SELinux, a container may connect only to a socket that has a container's label. Other systems have no label
+  /// of four parts. A failure is no reason to end, because the engine need not confine its containers.
+  private func labelSocketsForContainers() {
+    let own: [UInt8] = (try? readFile("/proc/thread-self/attr/current")) ?? []
+    guard own.count(where: { $0 == UInt8(ascii: ":") }) >= 3 else { return }
+    let file: Int32 = unsafe open("/proc/thread-self/attr/sockcreate", O_WRONLY | O_CLOEXEC)
+    defer { close(file) }
+    if Descriptor.writeAll(Array("system_u:system_r:container_t:s0".utf8), to: file) { return }
+    call.printError("SELinux may keep Traefik from its routes, whose socket has no label: \(systemMessage(errno))")
   }
 }

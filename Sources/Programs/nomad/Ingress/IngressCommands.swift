@@ -61,7 +61,8 @@ enum IngressCommands {
     return call.attempt("Error setting up the ingress") {
       guard let client = call.client().map(IngressClient.init) else { return 1 }
       do {
-        var options = try IngressOptions(call.flags, keeping: FormerOptions(client), call.system)
+        let former: FormerOptions = try FormerOptions(client, at: call.wallTime.unixSeconds)
+        var options = try IngressOptions(call.flags, keeping: former, call.system)
         options.settings.privateRange = try client.privateRange()
         if let job = IngressJob(rawValue: call.flags.string(.print)) {
           call.console.print(job.file(options), terminator: "")

@@ -6,7 +6,7 @@ import Ingress
 /// Reads the flags of `nomad ingress init`. The checks leave no character that a job file or a shell would interpret.
 extension IngressOptions {
   static let declarations: [Option] = [
-    Option(.email, .string, "<address>", "Contact address of the ACME account. Required at first."),
+    Option(.email, .string, "<address>", "Contact address of the ACME account, for a CA that wants one."),
     Option(
       .domain, .strings, "<domain>[=<namespace>,...]",
       "Allow this domain and the names below it, for the namespace default unless others are named. *.<domain> gets "
@@ -55,6 +55,10 @@ extension IngressOptions {
         remedy: "Give them again, or add -force to use the defaults.")
     }
     try self.init(CommandFlags(parsed: Flags(words, of: given.parsed.command)), system)
+    if !givenNames.contains("-\(FlagName.traefikImage)") {
+      traefikImage = former.standardImages[.ingress] ?? traefikImage
+    }
+    if !givenNames.contains("-\(FlagName.legoImage)") { legoImage = former.standardImages[.certificates] ?? legoImage }
     guard let keptAuthorities else { return }
     authorities = keptAuthorities
     givenNames = (givenNames + ["-\(FlagName.acmeCA)"]).sorted()
@@ -93,15 +97,14 @@ extension IngressOptions {
   }
 
   private static func checkSyntax(_ flags: CommandFlags) throws(IngressProblem) {
-    guard flags.isGiven(.email), flags.isGiven(.domain) else {
-      throw IngressProblem(
-        "-email and -domain are required.", remedy: "Run 'nomad ingress init -email ADDRESS -domain DOMAIN'.")
+    guard flags.isGiven(.domain) else {
+      throw IngressProblem("-domain is required.", remedy: "Run 'nomad ingress init -domain DOMAIN'.")
     }
     func check(_ flag: FlagName, like example: String, _ isValid: (String) -> Bool) throws(IngressProblem) {
       guard let bad = flags.strings(flag).first(where: { !isValid($0) }) else { return }
       throw IngressProblem("-\(flag) \(bad.quoted) is not valid.", remedy: "Give a value such as \(example).")
     }
-    try check(.email, like: "you@example.com") { $0.isAlphanumeric(or: "@.+-_") && $0.split(separator: "@").count == 2 }
+    try check(.email, like: "NAME@DOMAIN") { $0.isAlphanumeric(or: "@.+-_") && $0.split(separator: "@").count == 2 }
     try check(.acmeServer, like: "https://ca.example.com/directory") { url in
       url.isAlphanumeric(or: ":/.-_~") && url.hasPrefix("https://") && (try? Address(url)) != nil
     }
@@ -113,6 +116,27 @@ extension IngressOptions {
     }
     try check(.uploadTimeout, like: "30m") { GoDuration.parse($0).map { $0 == .zero || $0 >= .seconds(1) } == true }
     try checkImages(flags)
+    let server: String = (try? Address(flags.string(.acmeServer)))?.host.lowercased() ?? ""
+    guard flags.isGiven(.email), server.hasSuffix(".letsencrypt.org"), !suitsLetsEncrypt(flags.string(.email)) else {
+      return
+    }
+    throw IngressProblem(
+      "Let's Encrypt refuses the address \(flags.string(.email)), and needs none.",
+      remedy: "Give your own, or none with -email=.")
+  }
+
+  /// Its server wants a well-formed name below a public top-level domain, and not one of the three for examples.
+  private static func suitsLetsEncrypt(_ address: String) -> Bool {
+    let parts: [[String]] = address.lowercased().split(separator: "@").map {
+      $0.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
+    }
+    guard parts.count == 2, !parts.joined().contains(""), let top: String = parts[1].last else { return false }
+    let unassigned: [String] = [
+      "corp", "example", "home", "internal", "invalid", "lan", "local", "localdomain", "localhost", "test",
+    ]
+    return parts[1].count > 1 && top.first?.isLetter == true && top.count > 1 && !unassigned.contains(top)
+      && parts[1].allSatisfy { $0.isAlphanumeric(or: "-") && $0.count < 64 && $0.first != "-" && $0.last != "-" }
+      && !["com", "net", "org"].contains { parts[1] == ["example", $0] }
   }
 
   /// Providers publish their networks one to a line.

@@ -199,7 +199,7 @@ def links(reader, sign_in_link):
 
 @marks.core
 @marks.docker
-@marks.peers("postgres", "bun", "traefik", "current_host")
+@marks.peers("postgres", "bun", "traefik", "lego", "current_host")
 @marks.lasts(5)
 def test_tutorial(options):
     # As root, Chromium raises its own priority. In a session of its own that does not starve the tests beside it.

@@ -51,7 +51,7 @@ def postgres_image(options):
 def images(options):
     return [
         postgres_image(options), Image("oven/bun:1.3.11").add_program(options.bun),
-        Image("traefik:v3.8.3").add_program(options.traefik), Image("goacme/lego:v4.35.2").add_program("/usr/bin/lego"),
+        *acme.images(options.traefik),
     ]
 
 

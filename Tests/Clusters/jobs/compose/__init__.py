@@ -62,7 +62,7 @@ def test_compose_with_redis(package, options):
 
 
 @marks.docker
-@marks.peers("compose", "postgres", "bun", "traefik")
+@marks.peers("compose", "postgres", "bun", "traefik", "lego")
 @marks.lasts(3)
 def test_compose_with_a_build_and_a_migration(package, options):
     host = make_host(world.images(options)[:2])
@@ -73,7 +73,7 @@ def test_compose_with_a_build_and_a_migration(package, options):
 
 
 @marks.docker
-@marks.peers("compose", "postgres", "bun", "traefik")
+@marks.peers("compose", "postgres", "bun", "traefik", "lego")
 @marks.lasts(3)
 def test_compose_behind_traefik(package, options):
     acme.install_cli(options.bin)

@@ -203,7 +203,7 @@ def a_restore_ends_when_a_service_without_a_check_has_started(site):
 
 
 @marks.docker
-@marks.peers("traefik")
+@marks.peers("traefik", "lego")
 @marks.lasts(4)
 def test_visitors(package, options):
     in_turn(VISITED, Site(options, 2, [nginx_image()]))
@@ -331,7 +331,7 @@ def rabbitmq_image(options):
 
 
 @marks.docker
-@marks.peers("traefik", "etcd", "rabbitmq", "redis")
+@marks.peers("traefik", "lego", "etcd", "rabbitmq", "redis")
 @marks.lasts(4)
 def test_shapes(package, options):
     def with_tool(image, program, tool):

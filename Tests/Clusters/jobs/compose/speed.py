@@ -38,7 +38,7 @@ UP = "DOCKER_BUILDKIT=0 ../docker-compose --project-name beside up --detach --bu
 
 @marks.docker
 @marks.measures
-@marks.peers("traefik", "postgres", "compose")
+@marks.peers("traefik", "lego", "postgres", "compose")
 @marks.lasts(3)
 def test_release_speed(package, options):
     site = Site(options, 1, flags="--registry-mirror http://127.0.0.1:5000")

@@ -26,8 +26,7 @@ class Site:
         for host in hosts:
             (host.config / "size.hcl").write_text("client {\n  cpu_total_compute = 8000\n  memory_total_mb = 4000\n}\n")
             host.run(f"ip route add default via {sandbox.ADDRESS}")
-        ingress = [Image(acme.TRAEFIK_IMAGE).add_program(options.traefik),
-                   Image(acme.LEGO_IMAGE).add_program("/usr/bin/lego")]
+        ingress = acme.images(options.traefik)
         start_docker(hosts, [Image("site:1").add_text("/serve", SERVER), *ingress, *images], flags)
         pebble = world.start_ca(hosts)
         self.host.run("nomadd init --client")

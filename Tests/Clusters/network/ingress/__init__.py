@@ -4,7 +4,7 @@ from harness import expect, marks, reported
 from . import field, steps, traffic
 from .site import Site
 
-pytestmark = [marks.docker, marks.peers("traefik"), marks.lasts(4)]
+pytestmark = [marks.docker, marks.peers("traefik", "lego"), marks.lasts(4)]
 
 
 def play(options, *chosen):

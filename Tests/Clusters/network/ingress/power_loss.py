@@ -25,8 +25,7 @@ class Shop(Site):
     def __init__(self, traefik):
         self.hosts = routed("ash", "birch", "cedar")
         self.server = self.hosts[0]
-        start_docker(self.hosts, [Image("busybox:1"), Image(acme.TRAEFIK_IMAGE).add_program(traefik),
-                                  Image(acme.LEGO_IMAGE).add_program("/usr/bin/lego")])
+        start_docker(self.hosts, [Image("busybox:1"), *acme.images(traefik)])
         token = host.printed_tokens(self.server.run("nomadd init --client --bootstrap-expect 3"))["s"]
         for each in self.hosts[1:]:
             each.join(token, "--client")
@@ -88,7 +87,7 @@ def cut_off(victim, others):
 
 
 @marks.docker
-@marks.peers("traefik")
+@marks.peers("traefik", "lego")
 @marks.lasts(3)
 def test_power_loss(options):
     host.prepare(options.bin)

@@ -80,7 +80,7 @@ class Site:
         wait("Docker", lambda: [node["Drivers"]["docker"]["Healthy"] for node in self.ask("nodes")] == [True] * 2)
         self.agent.await_root_key()
         self.ash.run("nomad namespace apply tenant; nomad namespace apply stranger")
-        self.init = (f"nomad ingress init -email ops@example.com {self.pebble.options} "
+        self.init = (f"nomad ingress init {self.pebble.options} "
                      "-domain example.com -domain tenant.example.com=tenant")
 
     def deploy(self, name, *services, **options):

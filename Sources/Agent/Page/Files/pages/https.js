@@ -64,7 +64,7 @@ function noNames() {
   }
   return empty('Serve your jobs over HTTPS',
     h('p', 'One command starts a proxy on every host, with certificates that renew themselves.'),
-    command('nomad ingress init -email you@example.com -domain example.com'));
+    command('nomad ingress init -domain example.com'));
 }
 
 export function https() {

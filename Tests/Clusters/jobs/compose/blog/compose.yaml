@@ -1,7 +1,7 @@
 include: [database/compose.yaml]
 services:
   proxy:
-    image: traefik:v3.8.3
+    image: traefik:v3.7.20
     command:
       - traefik
       - --providers.docker.exposedbydefault=false
