@@ -177,10 +177,10 @@ public final class TaskRunner {
     dns.networks = settings.network
   }
 
-  /// Finds the known directories of the engine's data. It reads files, so it is meant for another thread.
-  public var findEngineDirectories: @Sendable () -> [String] {
+  /// Finds a directory on the fullest disk with the engine's data. It reads files, so it is meant for another thread.
+  public var findEngineDirectory: @Sendable () -> String? {
     let store = DockerStore(settings)
-    return { [store.directory, store.layers].compactMap(\.self) }
+    return { FullDiskWatch.fullest(of: [store.directory, store.layers].compactMap(\.self)) }
   }
 
   /// `warn` receives failures that do not belong to a task.

@@ -177,7 +177,7 @@ final class AgentShell: LoopDelegate {
     runner?.checkResources()
     guard !host.isMeasuringVolumes else { return }
     host.isMeasuringVolumes = true
-    let findEngineDirectories = runner?.findEngineDirectories
+    let findDockerDirectory = runner?.findEngineDirectory
     let volumesDirectory = runner?.diskWatch.volumesDirectory ?? ""
     loop.submitWork(in: .outside) {
       () -> (volumes: [(name: String, disk: HostStatistics.Disk)], engine: HostStatistics.Disk?, copies: String) in
@@ -191,10 +191,7 @@ final class AgentShell: LoopDelegate {
         }
         disks.append((name, disk))
       }
-      let fullest: HostStatistics.Disk? = findEngineDirectories?().compactMap(measure).max {
-        $0.usedPercent < $1.usedPercent
-      }
-      return (disks, fullest, FormerCopies(in: volumesDirectory).survey())
+      return (disks, findDockerDirectory?().flatMap(measure), FormerCopies(in: volumesDirectory).survey())
     } completion: { [unowned self] measured in
       host.isMeasuringVolumes = false
       let before = host.pressure.text

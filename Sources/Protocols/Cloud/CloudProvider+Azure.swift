@@ -38,8 +38,8 @@ private enum Azure {
     )
   }
 
-  /// Only a scale set in the mode Uniform lists its interfaces. In the mode Flexible, which is the default, its machines
-  /// and their interfaces are ordinary ones of the resource group.
+  /// Only a scale set in the mode Uniform lists its interfaces. In the mode Flexible, which is the default, its
+  /// machines and their interfaces are ordinary ones of the resource group.
   private static func interfaces(ofScaleSet name: String?, list: (String) throws(CloudFailure) -> [JSONValue])
     throws(CloudFailure) -> [JSONValue]
   {

@@ -111,7 +111,7 @@ import Testing
   private static let encoded = #"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n\r\n"#
 
   /// A command of the false `curl` that writes these headers of a response.
-  private func answering(_ headers: String) -> String { "printf '\(headers)' >/proc/$PPID/cwd/response" }
+  private func answering(_ headers: String) -> String { "printf '\(headers)' >/dev/fd/4" }
 
   @Test(arguments: [
     (encoded, "echo hi | gzip", ""), (encoded, "echo hi | gzip", "&checksum=md5:764efa883dda1e11db47671c4a3bbd9e"),

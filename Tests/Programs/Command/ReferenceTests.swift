@@ -27,7 +27,7 @@ import Testing
     func unknownOptions(in text: String) -> [String] {
       text.matches(of: /'nomad ([^'"\n]+)/).flatMap { advice -> [String] in
         guard let command = commands.first(where: { advice.1.hasPrefix($0.name + " ") }) else { return [] }
-        let known = command.commandLine.options.map(\.name) + ["h"]
+        let known = command.commandLine.options.map(\.name) + ["h", "help"]
         return advice.1.matches(of: /\s--?([a-z][a-z-]*)/).map { String($0.1) }.filter { !known.contains($0) }
       }
     }

@@ -132,9 +132,7 @@ import Testing
   }
 
   /// The message is in the form of Boulder's `ratelimits/limiter.go` (v0.20260804.0). `start` is 2027-01-15T08:00:00Z.
-  @Test(arguments: [
-    ("2027-01-16 18:00:00", Int64(34 * 3600 + 1)), ("2027-01-15 08:00:01", 30), ("2099-01-01 00:00:00", 8 * 86400),
-  ])
+  @Test(arguments: [("2027-01-16 18:00:00", 122_401), ("2027-01-15 08:00:01", 30), ("2099-01-01 00:00:00", 691_200)])
   func `a rate limit is waited out as the CA says, while other names go on`(end: String, seconds: Int64) throws {
     var world = try World()
     world.refusal = "urn:ietf:params:acme:error:rateLimited :: too many certificates, retry after \(end) UTC: see there"

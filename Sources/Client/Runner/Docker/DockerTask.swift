@@ -427,10 +427,8 @@ final class DockerTask: DriverTask {
       let image: ImageStore.LocalImage = try await images.provide(
         config, for: specification.identity.owner, pushed: specification.pushedImage, reserved: reserved, in: directory,
         emitEvent: warn)
-      guard let service: ServiceInstance = specification.service else {
-        await label(specification.mounts, warn: warn)
-        return image
-      }
+      await ContainerLabel.provide(for: specification.mounts, in: directory, settings, on: loop, warn: warn)
+      guard let service: ServiceInstance = specification.service else { return image }
       if specification.pushedImage == nil {
         images.garbageCollector.images.kept.add(image.id, named: config.image, for: service)
       }
@@ -442,7 +440,7 @@ final class DockerTask: DriverTask {
       keptMounts = outcome.mounts
       inheritedVolumes = (former?.imageVolumes ?? []).map(\.volume).filter { !KeptPath.isThrowAway($0.path) }
       for remark in outcome.remarks { warn(remark) }
-      await label(specification.mounts + outcome.mounts, warn: warn)
+      await ContainerLabel.provide(for: outcome.mounts, in: directory, settings, on: loop, warn: warn)
       return image
     } completion: { [self] result in
       switch result {
@@ -482,20 +480,6 @@ final class DockerTask: DriverTask {
             step { $0.handleFailure(error as? TaskFailure ?? TaskFailure(.driver, "\(error)")) }
           }.cancel
       }
-    }
-  }
-
-  /// A failure is only a warning, because an engine need not confine its containers.
-  private func label(_ mounts: [TaskMount], warn: (String) -> Void) async {
-    guard settings.hasSELinux, getuid() == 0 else { return }
-    let secrets: String = directory.task + "/secrets"
-    do {
-      try await loop.work(in: .bulk) { [volumes = settings.volumesDirectory, sources = mounts.map(\.source)] in
-        try ContainerLabel.apply(to: secrets, isRecursive: true)
-        for source in sources { try ContainerLabel.apply(toVolumeOf: source, in: volumes) }
-      }
-    } catch {
-      warn((error as? TaskFailure)?.text ?? "\(error)")
     }
   }
 

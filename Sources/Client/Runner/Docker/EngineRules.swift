@@ -97,7 +97,7 @@ struct EngineRules: Sendable {
 
   /// Reads the output of `nft list ruleset ip`.
   ///
-  /// For each network, Docker 29.7.2 writes `oifname != BRIDGE ip saddr SUBNET counter masquerade comment "MASQUERADE"`.
+  /// Per network, Docker 29.7.2 writes `oifname != BRIDGE ip saddr SUBNET counter masquerade comment "MASQUERADE"`.
   init(dockerTables text: String) {
     portTargets = []
     masqueraded = []

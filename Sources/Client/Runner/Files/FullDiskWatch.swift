@@ -185,6 +185,12 @@ public final class FullDiskWatch {
     return Int(made.reduce(0) { $0 + $1[1] >> 11 })
   }
 
+  /// The path whose disk is the fullest. Blocks.
+  static func fullest(of paths: [String]) -> String? {
+    func share(_ path: String) -> Double { usage(of: path).map { Double($0.used) / Double(max(1, $0.capacity)) } ?? 0 }
+    return paths.max { share($0) < share($1) }
+  }
+
   private static func device(of path: String) -> UInt64? {
     path.isEmpty ? nil : FileTree.status(path + "/").map { UInt64($0.st_dev) }
   }

@@ -17,18 +17,17 @@ struct TreeFingerprint {
     var isComplete: Bool = true
     FileTree.walk(BytePath(directory)) { _, status, _ in
       guard let status else { return isComplete = false }
-      let facts: [Int] = [
-        Int(bitPattern: status.st_ino), status.st_ctim.tv_sec, status.st_ctim.tv_nsec, status.st_size,
-      ]
-      hash.add(facts.span.bytes)
-      newest = max(newest, status.st_ctim.tv_sec)
+      let time: timespec = status.st_ctim
+      let facts: [UInt8] = Array("\(status.st_ino) \(time.tv_sec).\(time.tv_nsec) \(status.st_size),".utf8)
+      hash.add(facts.bytes)
+      newest = max(newest, time.tv_sec)
     }
     digest = isComplete ? hash.finish()?.hexadecimal ?? "" : ""
     lastChangeSeconds = Int64(newest)
   }
 
   /// Whether nothing had changed for this long before `flush`, the result of `Rsync.markTime`. Only then does the
-  /// digest notice every later write: times are coarse, and a page that is dirty already takes writes without a new one.
+  /// digest notice every later write: times are coarse, and a dirty page takes writes without a new one.
   func wasQuiet(forSeconds seconds: Int64, before flush: WallTime) -> Bool {
     !digest.isEmpty && lastChangeSeconds < flush.unixSeconds - seconds
   }

@@ -113,17 +113,34 @@ final class VolumeCapture {
     var snapshot = VolumeSnapshot()
     snapshot.id = readsVolume ? snapshotID : try restic(check).save(arguments, verifies: false).id
     dropCopy()
-    if verifies {
-      // The lasting cache would hide the loss of an index or of a directory's record.
-      try ResticCache.temporary(in: scratch.path) {
-        try Restic(repository, cache: $0, check: check).verify(snapshot.id)
-      }
-    }
+    // The lasting cache would hide the loss of an index or of a directory's record.
+    if verifies { try ResticCache.temporary(in: scratch.path) { try readBack(snapshot.id, with: $0) } }
     snapshot.fingerprint = measured.fingerprint
     snapshot.discarded = attempts.filter { $0 != snapshot.id }
     snapshot.isVerified = verifies
     snapshot.bytes = measured.bytes
     return snapshot
+  }
+
+  /// A restore fetches many files with one request, but needs room. `verify` makes a request for each, and decides if
+  /// the restore fails, which may be the disk's fault.
+  private func readBack(_ id: String, with cache: ResticCache) throws {
+    let target: String = scratch.path + "/read-back"
+    // The margin lets this give up before another volume's copy does.
+    let requireRoom: (Int64) throws -> Void = { [room = scratch.room] in
+      try room.require($0 + DiskRoom.reservedBytes, for: "the reading back")
+    }
+    do {
+      defer { HostSystem.removeTree(target) }
+      try requireRoom(measured.bytes)
+      let restic: Restic = try Restic(repository, cache: cache) { [self] in
+        try requireRoom(0)
+        try check()
+      }
+      try restic.restore(id, into: target, requireRoom: requireRoom)
+    } catch is VolumeFailure {
+      try Restic(repository, cache: cache, check: check).verify(id)
+    }
   }
 
   /// What would shorten the pause, as the start of a list of remedies; or nothing.

@@ -21,8 +21,8 @@ struct IssuerMachine {
   /// 600 seconds, so that the previous attempt has ended before the next one starts.
   static let uncertaintyDelaySeconds: Int64 = 900
   static let delaySecondsMax: Int64 = 86400
-  /// Bounds the pause that a CA asks for. Let's Encrypt's longest limits last a week, and one that all users of a domain
-  /// share is said to end in a second again and again.
+  /// Bounds the pause that a CA asks for. Let's Encrypt's longest limits last a week, and one that all users of a
+  /// domain share is said to end in a second again and again.
   static let rateLimitSeconds: ClosedRange<Int64> = 30...(8 * 86400)
   /// How far the clocks of two issuers may differ.
   private static let clockSkewSecondsMax: Int64 = 3600

@@ -70,6 +70,7 @@ def an_unchanged_volume_adds_next_to_nothing(site):
     """restic 0.14 to 0.19 record each file's inode and ctime, so a fresh copy would repeat every directory."""
     with counted("backup enable"):
         site.enable("")
+    expect(reads(requests()) < 200, True)
     first = stored_bytes()
     with counted("a backup by hand, with the state"):
         expect("paused" in site.nomad("volume backup now db"), False)
@@ -137,9 +138,9 @@ def prune(site):
     for part in ("volumes", "state"):
         by_hand(site, part, "backup --host hand /etc/hostname")
         by_hand(site, part, "prune")
-    with counted("a listing, like the prune's first command") as listing:
+    with counted("a listing, like the prune's first command") as site.listing:
         by_hand(site, "state", "snapshots --no-lock")
-    site.prune += listing
+    site.prune += site.listing
     print(f"       prune: {site.prune.total()} requests, of which {reads(site.prune)} read")
     with counted("prune by hand") as theirs:
         for part in ("volumes", "state"):
@@ -155,6 +156,12 @@ def an_idle_day(site):
         site.clock.write_text(f"+{site.minutes * 61}")
         await_rest(site, "backup")
 
+    def day(title, counts, rounds):
+        """An hourly survey lists both repositories."""
+        total = sum([counts] * (288 // rounds) + [site.listing] * 48, site.prune)
+        print(f"       {title}: {total.total()} requests, of which {reads(total)} read")
+        return total
+
     configure(site, "-interval 0 -keep-last 8 -keep-daily 14 -keep-weekly 8")
     site.back_up("db")
     await_rest(site)
@@ -162,12 +169,7 @@ def an_idle_day(site):
     with counted(f"{site.rounds} idle rounds") as idle:
         for _ in range(site.rounds):
             pass_round()
-    with counted("a survey, with the settings' check") as survey:
-        configure(site, "-interval 0")
-        await_rest(site, "survey")
-    day = reads(idle) * 288 // site.rounds
-    print(f"       an idle day: {day} reads in rounds")
-    expect(day + 24 * reads(survey) + reads(site.prune) <= READS_A_DAY, True)
+    expect(reads(day("an idle day", idle, site.rounds)) <= READS_A_DAY, True)
     expect_in(site.nomad("volume backup status db"), "unchanged until")
     state = site.history("state")["Snapshots"][0]["ID"]
     site.nomad("var put -force kept value=changed")
@@ -176,7 +178,7 @@ def an_idle_day(site):
     (site.directory("db") / "late").write_text("more")
     with counted("a round with a change") as busy:
         pass_round()
-    print(f"       a busy day: {288 * busy.total()} requests, of which {288 * reads(busy)} read")
+    day("a busy day", busy, 1)
     expect(site.restic("volumes", "dump latest /data/late"), "more")
 
 
@@ -201,6 +203,8 @@ def play(options, directories, rounds):
     eventually(lambda: fetch(S3))
     site.repository = f"s3:{S3}/backups"
     site.clock.write_text("+0")
+    # The server is not root, and `holding` leaves its mark there.
+    site.operator.root.chmod(0o777)
     library = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
     site.operator.run(f"""LD_PRELOAD={library} FAKETIME_TIMESTAMP_FILE={site.clock} FAKETIME_CACHE_DURATION=1 \\
         FAKETIME_DONT_FAKE_MONOTONIC=1 systemctl restart nomadd""")
@@ -214,7 +218,7 @@ def play(options, directories, rounds):
 @marks.peers("moto")
 @marks.lasts(4)
 def test_costs(options):
-    play(options, 200, 6)
+    play(options, 200, 9)
 
 
 @marks.root

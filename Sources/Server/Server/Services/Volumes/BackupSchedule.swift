@@ -30,7 +30,7 @@ struct BackupSchedule {
   var mayTakeOver: Bool = false
   /// Whether this leader has read the repository since it last tried to take it over.
   private var hasSurveyed: Bool = false
-  /// `StateStore.lastEdit` when volumes were last found unchanged.
+  /// `lastEdit` when volumes were last found unchanged.
   private var seenEdit: UInt64 = 0
 
   static let upload = VolumeChange(.backup, of: VolumeHistory.stateID)
@@ -40,7 +40,7 @@ struct BackupSchedule {
   private static let surveyInterval = Interval.hours(1)
   private static let surveyRetryDelay = Interval.minutes(1)
   /// While nothing changes, the state is still saved this often. That tells a rebuilt cluster that this one lives.
-  private static let idleInterval: Interval = .minutes(30)
+  private static let idleInterval: Interval = .minutes(45)
 
   /// The most urgent first. `isBackingUp` defers the upload of the state, so that one serves a whole round of backups.
   mutating func duties(_ catalog: BackupCatalog, isReadOnly: Bool, isBackingUp: Bool, at now: Moment) -> [Duty] {
@@ -112,7 +112,7 @@ struct BackupSchedule {
   mutating func handleUnchanged(_ change: VolumeChange, _ catalog: BackupCatalog, at now: WallTime) {
     pauses[VolumeChange(.backup, of: change.volumeID)] = nil
     let saved: WallTime? = catalog.histories().first { $0.kind == .state }?.snapshots.first?.time
-    let edit: UInt64 = catalog.state.lastEdit
+    let edit: UInt64 = Self.lastEdit(in: catalog.state)
     if edit != seenEdit || saved.map({ now - $0 >= Self.idleInterval }) ?? true { isUploadDue = true }
     seenEdit = edit
   }
@@ -195,15 +195,15 @@ struct BackupSchedule {
   private static func isOnReadyNode(_ volume: HostVolume, _ state: StateStore) -> Bool {
     volume.node.flatMap(state.node)?.status == Node.ready
   }
-}
 
-extension StateStore {
-  /// The index of the last change that a rebuild would miss. Some variables are rewritten all the time, and do not count.
-  fileprivate var lastEdit: UInt64 {
+  /// The index of the last change that a rebuild would miss. The variables that are rewritten all the time are none.
+  private static func lastEdit(in state: StateStore) -> UInt64 {
     let reports: [ScopedName] = [IngressObservations.heartbeatVariable, IngressObservations.trafficVariable]
-    let histories: String = OwnTables.histories.key("").name
-    let edited: [VariableRecord] = variables.filter { !reports.contains($0.key) && !$0.key.name.hasPrefix(histories) }
+    let histories: String = OwnTables.histories.key().name
+    let edited: [VariableRecord] = state.variables.filter {
+      !reports.contains($0.key) && !$0.key.name.hasPrefix(histories)
+    }
     let tables: [String] = ["jobs", "namespaces", "host_volumes"] + ACLTableName.allCases.map(\.rawValue)
-    return (edited.map(\.indexes.modify) + tables.map(index(ofTable:))).max() ?? 0
+    return (edited.map(\.indexes.modify) + tables.map(state.index(ofTable:))).max() ?? 0
   }
 }

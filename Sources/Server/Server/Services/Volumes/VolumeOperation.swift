@@ -589,15 +589,6 @@ struct VolumeOperation {
   }
 }
 
-extension HostVolume {
-  /// See `VolumeSnapshot.version`. A version whose release has failed has left the former one running.
-  fileprivate func releasedVersion(in state: StateStore) -> UInt64? {
-    let jobs = [self].writers(in: state)
-    guard jobs.count == 1 else { return nil }
-    return (state.versions(of: jobs[0].key).first { $0.isStable && !$0.isStopped } ?? jobs[0]).version
-  }
-}
-
 extension RequestError {
   /// The text without an HTTP status.
   var sentence: String { if case .coded(_, let text) = self { text } else { text } }

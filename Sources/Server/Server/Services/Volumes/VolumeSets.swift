@@ -93,3 +93,12 @@ extension VolumeChange {
     return change
   }
 }
+
+extension HostVolume {
+  /// See `VolumeSnapshot.version`. A version whose release has failed has left the former one running.
+  func releasedVersion(in state: StateStore) -> UInt64? {
+    let jobs = [self].writers(in: state)
+    guard jobs.count == 1 else { return nil }
+    return (state.versions(of: jobs[0].key).first { $0.isStable && !$0.isStopped } ?? jobs[0]).version
+  }
+}
