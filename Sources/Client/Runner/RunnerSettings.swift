@@ -10,6 +10,8 @@ public struct RunnerSettings: Sendable {
   public var records: String
   /// The directory of `AllocationRecords`.
   public var allocationRecords: String
+  /// Holds the volumes that the agent has made, and their former copies.
+  public var volumes: String = ""
   /// Holds the sockets of CSI plugins and the mounts of their volumes.
   public var csiDirectory = ""
   /// The path of a `MemoryDirectory`, for files with the environment of tasks. If nil, they go into `records`.

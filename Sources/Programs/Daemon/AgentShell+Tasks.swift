@@ -41,8 +41,7 @@ extension AgentShell {
       .compactMap(\.self).filter { path in configuration.dataDirectory.flatMap { path.path(below: $0) } == nil }
     settings.logFiles = configuration.logFiles
     let home = (storage.keepsTasks ? configuration.dataDirectory : nil) ?? storage.taskDirectory
-    let directory = configuration.volumesDirectory ?? home + "/host_volumes"
-    settings.docker.volumesDirectory = directory
+    settings.volumes = configuration.volumesDirectory ?? home + "/host_volumes"
     settings.docker.coreCount = Int64(HostDescription.coreCount)
     settings.docker.cpuTotal = configuration.node.cpu ?? HostDescription.megahertz * settings.docker.coreCount
     do throws(TaskFailure) {
@@ -58,7 +57,7 @@ extension AgentShell {
       runner.unclaimed = agent.client?.unclaimedAllocations ?? []
       let files = AllocationFiles(on: loop, settings: settings, runner: runner, receiver: self)
       self.files = files
-      let workers = VolumeWorkers(directory: directory, settings, runner: runner, on: loop) { [unowned self] in
+      let workers = VolumeWorkers(settings, runner: runner, on: loop) { [unowned self] in
         agent.client?.writers(at: $0) ?? []
       }
       volumeWorkers = workers
@@ -66,7 +65,6 @@ extension AgentShell {
         agent.effects.log.log(
           .error, "client.host_volume_manager", "cannot finish a restore; repeat it", ["error": "\(error)"])
       }
-      runner.diskWatch.volumesDirectory = directory
       runner.diskWatch.volumes = { [unowned self] in agent.client?.writableVolumes ?? [] }
       runner.logs.present = { [unowned self] in agent.client?.loggedAllocations ?? [] }
       runner.usage.open(storage.taskDirectory + "/usage.db", boot: HostSystem.bootID)

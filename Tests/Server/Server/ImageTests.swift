@@ -132,7 +132,7 @@ import Workload
   }
 
   @Test func `another processor and a negative size are refused`() throws {
-    #expect(try server.refusal(.nomaddPushImage, request(1, architecture: "arm64")).contains("--platform linux/amd64"))
+    #expect(try server.refusal(.nomaddPushImage, request(1, architecture: "arm64")).contains("for linux/amd64"))
     #expect(try server.refusal(.nomaddPushImage, request(1, size: -1)).contains("an image needs"))
   }
 

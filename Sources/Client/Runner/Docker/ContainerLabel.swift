@@ -13,14 +13,14 @@ enum ContainerLabel {
   /// Labels a task's volumes, and its `secrets`, which is a file system of its own. A failure is only a warning,
   /// because an engine need not confine its containers.
   static func provide(
-    for mounts: [TaskMount], in directory: TaskDirectory, _ settings: DockerSettings, on loop: Loop,
+    for mounts: [TaskMount], in directory: TaskDirectory, _ settings: RunnerSettings, on loop: Loop,
     warn: (String) -> Void
   ) async {
-    guard settings.hasSELinux, getuid() == 0 else { return }
+    guard settings.docker.hasSELinux, getuid() == 0 else { return }
     do {
       try await loop.work(in: .bulk) { [secrets = directory.task + "/secrets", sources = mounts.map(\.source)] in
         try apply(to: secrets, isRecursive: true)
-        for source in sources { try apply(toVolumeOf: source, in: settings.volumesDirectory) }
+        for source in sources { try apply(toVolumeOf: source, in: settings.volumes) }
       }
     } catch {
       warn((error as? TaskFailure)?.text ?? "\(error)")

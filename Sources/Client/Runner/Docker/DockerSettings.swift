@@ -59,8 +59,6 @@ public struct DockerSettings: Sendable {
   public var hasSwappiness = false
   /// SELinux is enabled on this host.
   var hasSELinux = false
-  /// Holds the volumes that the agent has made.
-  public var volumesDirectory: String = ""
 
   public init() {}
 

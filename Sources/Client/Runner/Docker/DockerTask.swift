@@ -427,7 +427,8 @@ final class DockerTask: DriverTask {
       let image: ImageStore.LocalImage = try await images.provide(
         config, for: specification.identity.owner, pushed: specification.pushedImage, reserved: reserved, in: directory,
         emitEvent: warn)
-      await ContainerLabel.provide(for: specification.mounts, in: directory, settings, on: loop, warn: warn)
+      await ContainerLabel.provide(
+        for: specification.mounts, in: directory, images.runnerSettings, on: loop, warn: warn)
       guard let service: ServiceInstance = specification.service else { return image }
       if specification.pushedImage == nil {
         images.garbageCollector.images.kept.add(image.id, named: config.image, for: service)
@@ -440,7 +441,7 @@ final class DockerTask: DriverTask {
       keptMounts = outcome.mounts
       inheritedVolumes = (former?.imageVolumes ?? []).map(\.volume).filter { !KeptPath.isThrowAway($0.path) }
       for remark in outcome.remarks { warn(remark) }
-      await ContainerLabel.provide(for: outcome.mounts, in: directory, settings, on: loop, warn: warn)
+      await ContainerLabel.provide(for: outcome.mounts, in: directory, images.runnerSettings, on: loop, warn: warn)
       return image
     } completion: { [self] result in
       switch result {

@@ -47,7 +47,7 @@ final class ImageStore {
   private var loadedIDs: [String]
   private let loadedFile: CollectorFile
   private let settings: DockerSettings
-  private let runnerSettings: RunnerSettings
+  let runnerSettings: RunnerSettings
   private let engine: DockerEngine
   private let pulls: ImagePull
   private let locks: ImageLocks

@@ -11,7 +11,7 @@ public final class FullDiskWatch {
   /// The host volumes that tasks can write to.
   public var volumes: () -> [(name: String, path: String)] = { [] }
   /// The directory that has the former copies of volumes.
-  public var volumesDirectory = ""
+  public let volumesDirectory: String
 
   private typealias Place = (user: DiskSurvey.User, path: String)
 
@@ -33,6 +33,7 @@ public final class FullDiskWatch {
 
   init(_ settings: RunnerSettings, on loop: Loop, report: @escaping (TaskID, TaskReport) -> Void) {
     directory = settings.allocations
+    volumesDirectory = settings.volumes
     store = DockerStore(settings)
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     self.loop = loop

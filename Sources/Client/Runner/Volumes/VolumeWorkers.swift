@@ -212,13 +212,13 @@ public final class VolumeWorkers {
   /// Longer than the leader waits between two steps.
   private static let idleTime = Interval.minutes(20)
 
-  /// `directory` holds the volumes. `writers` finds the allocations that may write to the volume at a path.
+  /// `writers` finds the allocations that may write to the volume at a path.
   public init(
-    directory: String, _ settings: RunnerSettings, runner: TaskRunner, on loop: Loop,
+    _ settings: RunnerSettings, runner: TaskRunner, on loop: Loop,
     writers: @escaping (_ path: String) -> Set<AllocationID>
   ) {
     self.loop = loop
-    self.directory = directory
+    directory = settings.volumes
     self.runner = runner
     self.writers = writers
     program = settings.supervisor.first ?? ""

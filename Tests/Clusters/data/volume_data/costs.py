@@ -156,9 +156,9 @@ def an_idle_day(site):
         site.clock.write_text(f"+{site.minutes * 61}")
         await_rest(site, "backup")
 
-    def day(title, counts, rounds):
+    def day(title, rounds):
         """An hourly survey lists both repositories."""
-        total = sum([counts] * (288 // rounds) + [site.listing] * 48, site.prune)
+        total = sum(rounds + [site.listing] * 48, site.prune)
         print(f"       {title}: {total.total()} requests, of which {reads(total)} read")
         return total
 
@@ -166,10 +166,9 @@ def an_idle_day(site):
     site.back_up("db")
     await_rest(site)
     pass_round()
-    with counted(f"{site.rounds} idle rounds") as idle:
-        for _ in range(site.rounds):
+    with counted("45 idle minutes, with one upload of the state") as idle:
+        for _ in range(9):
             pass_round()
-    expect(reads(day("an idle day", idle, site.rounds)) <= READS_A_DAY, True)
     expect_in(site.nomad("volume backup status db"), "unchanged until")
     state = site.history("state")["Snapshots"][0]["ID"]
     site.nomad("var put -force kept value=changed")
@@ -178,7 +177,9 @@ def an_idle_day(site):
     (site.directory("db") / "late").write_text("more")
     with counted("a round with a change") as busy:
         pass_round()
-    day("a busy day", busy, 1)
+    day("a busy day", [busy] * 288)
+    # Every six hours the volume gets a snapshot all the same.
+    expect(reads(day("an idle day", [idle] * 32 + [busy] * 4)) <= READS_A_DAY, True)
     expect(site.restic("volumes", "dump latest /data/late"), "more")
 
 
@@ -191,12 +192,13 @@ def an_old_restic_is_named(site):
     site.refuses("volume backup now db", "on one, restic 0.12.1 is too old; install version 0.14 or later")
 
 
-def play(options, directories, rounds):
+def play(options, directories):
     site = Site(options, 1)
-    site.rounds, site.minutes, site.seen, site.clock = rounds, 0, set(), pathlib.Path(sandbox.HOME, "clock")
+    site.minutes, site.seen, site.clock = 0, set(), pathlib.Path(sandbox.HOME, "clock")
     volume = site.create("db")
     for number in range(directories):
         (volume / str(number)).mkdir()
+    for number in range(0, directories, directories // 200):
         (volume / str(number) / "file").write_text(str(number))
     filled = time.monotonic()
     subprocess.Popen([peers.path("moto"), "-H", sandbox.ADDRESS, "-p", "9000"], **sandbox.log("s3"))
@@ -210,7 +212,7 @@ def play(options, directories, rounds):
         FAKETIME_DONT_FAKE_MONOTONIC=1 systemctl restart nomadd""")
     site.operator.await_cluster(site.servers, site.clients)
     # That is how long a volume of this size must have been left alone to be read in place.
-    time.sleep(max(0, filled + 12 + directories * 8192 / 5e6 - time.monotonic()))
+    time.sleep(max(0, filled + 12 + directories * 4200 / 5e6 - time.monotonic()))
     in_turn(STEPS, site)
 
 
@@ -218,12 +220,11 @@ def play(options, directories, rounds):
 @marks.peers("moto")
 @marks.lasts(4)
 def test_costs(options):
-    play(options, 200, 9)
+    play(options, 200)
 
 
 @marks.root
 @marks.manual
 @marks.peers("moto")
 def test_costs_at_size(options):
-    """Six hours have one snapshot of the volume, whether it has changed or not."""
-    play(options, 20000, 72)
+    play(options, 20000)

@@ -72,7 +72,7 @@ def a_rebuild_is_a_release_and_can_be_reverted(site):
 @USUAL.add
 def bad_images_are_refused(site):
     site.write_archive(b"layer", architecture="s390x")
-    expect_in(site.nomad("image push -input image.tar bad", 1), "built for s390x", "--platform linux/")
+    expect_in(site.nomad("image push -input image.tar bad", 1), "built for s390x", "build it for linux/")
     site.write_archive(b"layer", b"other")
     expect_in(site.nomad("image push -input image.tar bad", 1), "is damaged")
     os.truncate(site.laptop.root / "image.tar", 2000)
