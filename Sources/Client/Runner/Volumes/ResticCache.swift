@@ -31,7 +31,9 @@ public struct ResticCache: Sendable {
     guard folder >= 0 else { return try run(["--no-cache"]) }
     defer { close(folder) }
     // A server without a data directory has it in /var/tmp, where anybody could have made it.
-    guard FileTree.status(path)?.st_uid == geteuid() else { return try run(["--no-cache"]) }
+    guard let owner: uid_t = FileTree.status(path)?.st_uid,
+      owner == geteuid() || owner == FileTree.status(path + "/..")?.st_uid
+    else { return try run(["--no-cache"]) }
     let room: DiskRoom = DiskRoom(path: path)
     // Every running command holds a shared lock, so nothing is removed under it.
     if flock(folder, LOCK_EX | LOCK_NB) == 0,

@@ -108,9 +108,10 @@ package struct IssuerTask {
     if let path: String = call.environment("ACME_CA") {
       tls.authorities = try Certificate.all(inPEM: String(decoding: readFile(path), as: UTF8.self))
     }
-    let authority: APIClient = APIClient(address: try Address(url), transport: call.transport, tls: tls)
+    var authority: APIClient = APIClient(address: try Address(url), transport: call.transport, tls: tls)
+    authority.timeouts = RequestTimeouts(connect: 5, read: 5)
     let path: String = String(url.trimmingPrefix("https://").drop { $0 != "/" })
-    return try authority.withShortTimeouts.send("GET", path.isEmpty ? "/" : path)
+    return try authority.send("GET", path.isEmpty ? "/" : path)
   }
 
   private mutating func claims(_ settings: IngressSettings) throws -> [NameClaim] {
