@@ -245,6 +245,7 @@ final class DockerTask: DriverTask {
   }
 
   private func watch(_ process: ContainerProcess) {
+    store.noteLayers(of: Int64(process.id))
     processWatch = ContainerProcessWatch(process, on: loop) { [weak self] in
       if let self { step { $0.handleProcessEnd(at: self.now) } }
     }
@@ -276,6 +277,8 @@ final class DockerTask: DriverTask {
     resetConntrack()
     var need = need
     need.isDocker = isDocker
+    // The rules that stand in for Docker's are those of iptables.
+    if store.usesNftables { need.privatePorts = nil }
     networkWatch.add(machine.container, need, process: processWatch?.process, wasMapped: record.wasMapped) {
       [weak self] event in
       guard let self else { return }
@@ -424,6 +427,8 @@ final class DockerTask: DriverTask {
       let image: ImageStore.LocalImage = try await images.provide(
         config, for: specification.identity.owner, pushed: specification.pushedImage, reserved: reserved, in: directory,
         emitEvent: warn)
+      await ContainerLabel.provide(
+        for: specification.mounts, in: directory, images.runnerSettings, on: loop, warn: warn)
       guard let service: ServiceInstance = specification.service else { return image }
       if specification.pushedImage == nil {
         images.garbageCollector.images.kept.add(image.id, named: config.image, for: service)
@@ -436,6 +441,7 @@ final class DockerTask: DriverTask {
       keptMounts = outcome.mounts
       inheritedVolumes = (former?.imageVolumes ?? []).map(\.volume).filter { !KeptPath.isThrowAway($0.path) }
       for remark in outcome.remarks { warn(remark) }
+      await ContainerLabel.provide(for: outcome.mounts, in: directory, images.runnerSettings, on: loop, warn: warn)
       return image
     } completion: { [self] result in
       switch result {

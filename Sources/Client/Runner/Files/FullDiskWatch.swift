@@ -11,7 +11,7 @@ public final class FullDiskWatch {
   /// The host volumes that tasks can write to.
   public var volumes: () -> [(name: String, path: String)] = { [] }
   /// The directory that has the former copies of volumes.
-  public var volumesDirectory = ""
+  public let volumesDirectory: String
 
   private typealias Place = (user: DiskSurvey.User, path: String)
 
@@ -33,6 +33,7 @@ public final class FullDiskWatch {
 
   init(_ settings: RunnerSettings, on loop: Loop, report: @escaping (TaskID, TaskReport) -> Void) {
     directory = settings.allocations
+    volumesDirectory = settings.volumes
     store = DockerStore(settings)
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     self.loop = loop
@@ -42,7 +43,7 @@ public final class FullDiskWatch {
   /// Reports `.diskSurveyed` later, if a survey is due. Call it every few seconds.
   func check() {
     let now = loop.now
-    for case let path? in [directory, volumesDirectory, store.directory] {
+    for case let path? in [directory, volumesDirectory, store.directory, store.layers] {
       guard var disk = Self.usage(of: path), case let before = samples[disk.device], before?.at != now else { continue }
       samples[disk.device] = (disk.used, now)
       let perSecond = before.map { (disk.used - $0.used) / max(1, Int((now - $0.at).seconds)) } ?? 0
@@ -98,7 +99,7 @@ public final class FullDiskWatch {
           Place(.formerCopies, "\(volumesDirectory)/\($0.name)")
         }
         disk.users = Self.measure(places + copies + Self.places(in: directory), on: disk.device)
-        if Self.device(of: store.directory ?? containers.first?.path ?? "") == disk.device {
+        if Self.device(of: store.layers ?? store.directory ?? containers.first?.path ?? "") == disk.device {
           disk.users.merge(stored) { $1 }
         }
         disk.used = Self.usage(of: path)?.used ?? 0
@@ -142,7 +143,7 @@ public final class FullDiskWatch {
             ImageVolume.owner(of: $0["Name"]?.string ?? "") != nil
           }
           for path in own.compactMap({ $0["Source"]?.string }) { places.append((.containers(owner), path)) }
-          if let process = description["State"]?["Pid"]?.integer, let path = Self.writableLayer(of: process) {
+          if let process = description["State"]?["Pid"]?.integer, let path = DockerStore.writableLayer(of: process) {
             places.append((.containers(owner), path))
           }
         }
@@ -152,9 +153,11 @@ public final class FullDiskWatch {
           let name = image["RepoTags"]?.array?.first?.string ?? String((image["Id"]?.string ?? "").prefix(19))
           stored[.image(name)] = Int(clamping: (image["Size"]?.integer ?? 0) >> 20)
         }
-        ask("/system/df?type=build-cache") { usage in
+        ask("/system/df?type=build-cache&verbose=1") { usage in
+          // API 1.52 has replaced the second.
+          let records: [JSONValue] = (usage["BuildCacheUsage"]?["Items"] ?? usage["BuildCache"])?.array ?? []
           let imagesMB = stored.values.reduce(0, +)
-          stored[.buildCache] = Self.megabytes(ofCache: usage["BuildCache"]?.array ?? [], besideImages: imagesMB)
+          stored[.buildCache] = Self.megabytes(ofCache: records, besideImages: imagesMB)
         }
       }
     }
@@ -170,13 +173,6 @@ public final class FullDiskWatch {
     return size(isShared: false) + max(0, size(isShared: true) - imagesMB)
   }
 
-  /// The kernel knows it for every store that uses overlayfs, also where the engine does not describe it.
-  private static func writableLayer(of process: Int64) -> String? {
-    let root = FileBytes.read("/proc/\(process)/mounts")?.prefix { $0 != "\n" }.split(separator: " ") ?? []
-    guard root.count > 3, root[1] == "/", root[2] == "overlay" else { return nil }
-    return root[3].split(separator: ",").first { $0.hasPrefix("upperdir=/") }.map { String($0.dropFirst(9)) }
-  }
-
   /// The size of the files that are younger than this. A database changes its large files all the time, so the time of
   /// a change would blame it.
   private static func megabytes(madeIn path: String, since time: WallTime) -> Int {
@@ -188,6 +184,12 @@ public final class FullDiskWatch {
     // A file system that does not know when a file was made says 0.
     let made: [[Int64]] = files.filter { $0.count == 2 && ($0[0] == 0 || $0[0] >= time.unixSeconds - 1) }
     return Int(made.reduce(0) { $0 + $1[1] >> 11 })
+  }
+
+  /// The path whose disk is the fullest. Blocks.
+  static func fullest(of paths: [String]) -> String? {
+    func share(_ path: String) -> Double { usage(of: path).map { Double($0.used) / Double(max(1, $0.capacity)) } ?? 0 }
+    return paths.max { share($0) < share($1) }
   }
 
   private static func device(of path: String) -> UInt64? {
