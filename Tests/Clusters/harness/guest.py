@@ -15,7 +15,7 @@ from .host import ENVIRONMENT, SETTINGS, SYSTEMCTL, Host
 
 SHELL_PORT = 2222
 INIT = """#!/bin/sh -e
-export PATH={path} HOME=/root
+export PATH={path} HOME=/root TMPDIR=/var/tmp
 mount -t proc proc /proc; mount -t sysfs sys /sys; mount -t cgroup2 cgroup /sys/fs/cgroup
 mkdir /dev/shm /dev/pts; mount -t devpts pts /dev/pts; ln -s /proc/self/fd /dev/fd; ln -s fd/0 /dev/stdin
 for folder in /run /dev/shm /lib/modules /var/tmp; do mount -t tmpfs memory $folder; done
