@@ -44,7 +44,8 @@ public final class ScheduleScenario: Scenario, TaskObserver {
     }
   }
 
-  private var minute: Int64 { simulation.moment(hosts[0]).wall.unixSeconds / 60 }
+  private var minute: Int64 { clock.unixSeconds / 60 }
+  private var clock: WallTime { simulation.moment(simulation.agreedLeader(of: "global") ?? hosts[0]).wall }
 
   public func play() {
     for host in hosts { simulation.start(host) }
@@ -57,12 +58,11 @@ public final class ScheduleScenario: Scenario, TaskObserver {
       simulation.demandSuccess("PUT", "/v1/volume/host/create", Array(volume.utf8))
     }
     simulation.demandSuccess("PUT", "/v1/jobs", Array(first.utf8))
-    guard demandRun() else { return }
-    let start: Int64 = minute
+    guard demandRun(), let start: Int64 = begun.min() else { return }
     readOverviews()
     for _ in 0..<Self.faultCount {
       // Half of the faults come within a few seconds of a launch.
-      let second: Int64 = simulation.moment(hosts[0]).wall.unixSeconds % 60
+      let second: Int64 = clock.unixSeconds % 60
       if simulation.random.chance(0.5) { simulation.run(until: simulation.now + .seconds(59 - second)) }
       simulation.wait(upTo: .seconds(3))
       inject(simulation.draw(from: Fault.allCases))

@@ -32,8 +32,8 @@ extension ComposeConverter {
     group.set("count", service.count == 1 ? nil : service.count)
     // The proxies need time to turn to other instances. An own web server keeps its connections until the stop.
     let handsOver = !service.endpoints.isEmpty && (service.hasCanary || service.count > 1)
-    // Nobody has to turn away from a single worker.
-    group.set("shutdown_delay", handsOver ? "5s" : release.isWorker && service.writerCount == 1 ? nil : "1s")
+    // Nobody has to turn away from a single worker. Without any delay, the servers would warn.
+    group.set("shutdown_delay", handsOver ? "5s" : release.isWorker && service.writerCount == 1 ? "10ms" : "1s")
     group.set("meta", map: try release.meta() + aliases.map { ("alias\($0.offset)", $0.element) })
     try release.write(to: &group)
     group.block("network") { network in

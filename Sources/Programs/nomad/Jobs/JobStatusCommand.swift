@@ -54,7 +54,10 @@ enum JobStatusCommand {
         let matches = jobs.map { JobLookup.Match(job: $0, client: client) }
         return call.printJSONOrTemplate(try reports(matches, client, call))
       } else {
-        call.console.print(jobTable(jobs, withNamespace: client.namespace == "*", overview: overview))
+        // The ended runs of a service with a schedule are in its application's history.
+        let applications: Set<String> = Set(jobs.filter { $0.type == "service" }.map(\.id))
+        let shown: [JobView] = jobs.filter { $0.status != "dead" || !applications.contains($0.parentID) }
+        call.console.print(jobTable(shown, withNamespace: client.namespace == "*", overview: overview))
       }
       if !call.wantsJSONOrTemplate { call.printUILink("View and manage Nomad jobs", page: "jobs", client) }
       return 0

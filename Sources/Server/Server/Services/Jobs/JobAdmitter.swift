@@ -179,6 +179,9 @@ struct JobAdmitter: Sendable {
     }
     let count = wanted.count ?? 0
     let scaled = try job.scaled(group: wanted.group, to: count)
+    if let error: String = ScheduleRules.errors(in: scaled, zones: zones, areSupported: true).first {
+      throw JobRejection(error, status: 400)
+    }
     // Scaling down is always allowed.
     if count > Int64(state.job(request.key)?.specification.group(wanted.group)?.count ?? .max) {
       try checkLimits(of: scaled)
