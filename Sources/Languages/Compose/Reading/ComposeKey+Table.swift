@@ -79,6 +79,7 @@ extension ComposeKey {
   private static let service = below(
     "services.*.",
     rows("image container_name hostname user working_dir init tty stdin_open read_only scale x-host expose links"),
+    rows("x-schedule"),
     rows("extra_hosts group_add stop_signal build deploy"),
     rows("profiles extends extends.service extends.file", secrecy: .local),
     rows("command entrypoint environment healthcheck.test", secrecy: .kept),
