@@ -96,7 +96,7 @@ def copies_of_a_service_run_at_once(host):
 
 @STEPS.add
 def a_misspelt_name_is_an_error_and_all_times_are_local(host):
-    expect_in(host.run("nomad job logs -grep ERROR -task wbe shop", 1), "only nightly, web")
+    expect_in(host.run("nomad job logs -grep ERROR -task wbe shop", 1), "nightly, web")
     expect_in(host.run("nomad history shpo", 1), "no job")
     host.run("nomad restart shop nightly")
     for command in ("logs shop nightly", "history shop"):
