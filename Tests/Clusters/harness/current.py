@@ -103,9 +103,9 @@ class CurrentHost(Host):
 
 
 class Guest(Host):
-    """A virtual machine with two processors. It needs the peer `qemu` too, which takes the first of `accelerators`."""
+    """An emulated machine with two processors. It needs the peer `qemu` too."""
 
-    def __init__(self, name, megabytes=2048, gigabytes=4, accelerators=("tcg",)):
+    def __init__(self, name, megabytes=2048, gigabytes=4):
         Host.count += 1
         self.name, self.address, self.label = name, f"10.0.0.{100 + Host.count}", f"{name[:10]}-{Host.count}"
         folder, lower = pathlib.Path(sandbox.HOME, self.label), pathlib.Path(peers.path("current_host"))
@@ -126,8 +126,7 @@ class Guest(Host):
             ip tuntap add {self.label} mode tap && ip link set {self.label} up master switch""")
         # Debian's kernel for clouds needs no initial RAM disk for NVMe.
         self.words = [
-            "qemu-system-x86_64", *(word for each in accelerators for word in ("-accel", each)),
-            "-cpu", "Nehalem,+rdrand", "-smp", "2", "-m", str(megabytes),
+            "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Nehalem,+rdrand", "-smp", "2", "-m", str(megabytes),
             "-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio",
             "-kernel", next(lower.glob("boot/vmlinuz-*")), "-append",
             "root=/dev/nvme0n1 rw init=/lib/systemd/systemd systemd.unit=guest.service "

@@ -52,7 +52,7 @@ class Shop:
 
     def __init__(self, options):
         install(options.qemu)
-        self.hosts = [Guest(f"host{number}", gigabytes=12, accelerators=("kvm", "tcg")) for number in (1, 2)]
+        self.hosts = [Guest(f"host{number}", gigabytes=12) for number in (1, 2)]
         self.witness = Host("host3")
         self.load_images([
             Image("shop:1").add_text("/www/cgi-bin/order", ORDER).add_text("/www/cgi-bin/orders", ORDERS),
