@@ -78,7 +78,7 @@ extension AgentShell {
         }, searchLogs: runner.logs.search, readUsage: runner.usage.read,
         sampleTasks: runner.usage.sampleTasks, keepTraffic: runner.usage.keep)
       volumes = VolumePlugins(
-        volumes: directory,
+        volumes: settings.volumes,
         plugins: configuration.volumePluginDirectory ?? (configuration.dataDirectory ?? home) + "/host_volume_plugins",
         settings, on: loop)
       findVolumePlugins()

@@ -219,9 +219,12 @@ public struct Restic {
   /// notices.
   ///
   /// If this restic writes the holes of sparse files, `requireRoom` first gets the size of all files in bytes.
-  func restore(_ id: String, into directory: String, requireRoom: (Int64) throws -> Void) throws {
+  func restore(_ snapshot: VolumeSnapshot, into directory: String, requireRoom: (Int64) throws -> Void) throws {
     let sparse = version.lexicographicallyPrecedes([0, 15]) ? [] : ["--sparse"]
-    if sparse.isEmpty {
+    let id: String = snapshot.id
+    if sparse.isEmpty, snapshot.fileBytes > 0 {
+      try requireRoom(snapshot.fileBytes)
+    } else if sparse.isEmpty {
       let printed = try output(of: ["stats", "--no-lock", "--quiet", "--json", "--", id], within: .minutes(10))
       try requireRoom(JSONValue(parsing: Array(printed.drop { $0 != UInt8(ascii: "{") }))["total_size"]?.integer ?? 0)
     }

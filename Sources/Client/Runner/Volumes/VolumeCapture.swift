@@ -56,6 +56,7 @@ final class VolumeCapture {
     dropCopy()
     measured = try rsync.measure(source.view)
     let found: TreeFingerprint = TreeFingerprint(of: source.view)
+    measured.fileBytes = found.fileBytes
     if found.wasQuiet(forSeconds: 2, before: measured.time) { measured.fingerprint = found.digest }
     let wanted: Int64 = max(Self.quietSeconds, measured.bytes / Self.bytesPerQuietSecond)
     if method == .quiet, !found.wasQuiet(forSeconds: wanted, before: measured.time) { try fallBack() }
@@ -112,9 +113,10 @@ final class VolumeCapture {
   func upload(verifies: Bool) throws -> VolumeSnapshot {
     var snapshot = VolumeSnapshot()
     snapshot.id = readsVolume ? snapshotID : try restic(check).save(arguments, verifies: false).id
+    snapshot.fileBytes = measured.fileBytes
     dropCopy()
     // The lasting cache would hide the loss of an index or of a directory's record.
-    if verifies { try ResticCache.temporary(in: scratch.path) { try readBack(snapshot.id, with: $0) } }
+    if verifies { try ResticCache.temporary(in: scratch.path) { try readBack(snapshot, with: $0) } }
     snapshot.fingerprint = measured.fingerprint
     snapshot.discarded = attempts.filter { $0 != snapshot.id }
     snapshot.isVerified = verifies
@@ -124,7 +126,7 @@ final class VolumeCapture {
 
   /// A restore fetches many files with one request, but needs room. `verify` makes a request for each, and decides if
   /// the restore fails, which may be the disk's fault.
-  private func readBack(_ id: String, with cache: ResticCache) throws {
+  private func readBack(_ snapshot: VolumeSnapshot, with cache: ResticCache) throws {
     let target: String = scratch.path + "/read-back"
     // The margin lets this give up before another volume's copy does.
     let requireRoom: (Int64) throws -> Void = { [room = scratch.room] in
@@ -137,9 +139,9 @@ final class VolumeCapture {
         try requireRoom(0)
         try check()
       }
-      try restic.restore(id, into: target, requireRoom: requireRoom)
+      try restic.restore(snapshot, into: target, requireRoom: requireRoom)
     } catch is VolumeFailure {
-      try Restic(repository, cache: cache, check: check).verify(id)
+      try Restic(repository, cache: cache, check: check).verify(snapshot.id)
     }
   }
 

@@ -164,7 +164,7 @@ public struct VolumeWorker {
     if order.verb == .restore {
       let restic = try Restic(order.repository, cache: directories.resticCache, check: rsync.check)
       do {
-        try restic.restore(order.snapshot.id, into: parent) { bytes in
+        try restic.restore(order.snapshot, into: parent) { bytes in
           let purpose = "the volume's copy, whose sparse files restic before 0.15 fills in,"
           if image == nil, bytes > order.snapshot.bytes { try room.require(bytes, for: purpose) }
         }

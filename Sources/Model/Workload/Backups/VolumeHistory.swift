@@ -11,6 +11,8 @@ public struct VolumeSnapshot: Record, Hashable, Sendable {
   public var time = WallTime(unixNanoseconds: 0)
   /// The space that the volume took on its disk.
   public var bytes: Int64 = 0
+  /// The size of its files with their holes; 0 if that is not known.
+  public var fileBytes: Int64 = 0
   /// How long tasks were frozen.
   public var pause = Interval.zero
   /// All its data was read back from the repository.
@@ -36,6 +38,7 @@ public struct VolumeSnapshot: Record, Hashable, Sendable {
     field("Repository", &repository, .hidden)
     field("Time", &time)
     field("Bytes", &bytes)
+    field("FileBytes", &fileBytes, [.sparse, .hidden])
     field("Pause", &pause)
     field("IsVerified", &isVerified)
     field("IsManual", &isManual, .sparse)

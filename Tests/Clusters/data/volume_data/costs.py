@@ -70,7 +70,8 @@ def an_unchanged_volume_adds_next_to_nothing(site):
     """restic 0.14 to 0.19 record each file's inode and ctime, so a fresh copy would repeat every directory."""
     with counted("backup enable"):
         site.enable("")
-    expect(reads(requests()) < 200, True)
+    # Reading the 200 files back one by one would exceed this.
+    expect(reads(requests()) < 300, True)
     first = stored_bytes()
     with counted("a backup by hand, with the state"):
         expect("paused" in site.nomad("volume backup now db"), False)
@@ -121,11 +122,9 @@ def a_restore_interrupts_a_prune(site):
 @STEPS.add
 def prune(site):
     """Each side removes one snapshot from each of the two repositories."""
-    configure(site, "-interval 6h -keep-last 3 -keep-daily 0 -keep-weekly 0")
+    configure(site, "-interval 6h -keep-last 1 -keep-daily 0 -keep-weekly 0")
     site.back_up("db")
-    await_rest(site)
-    configure(site, "-interval 6h")
-    await_rest(site)
+    await_rest(site, "prune")
     site.back_up("db")
     await_rest(site)
     # New settings bring a prune, after their own check and a survey. Its second command is held.
@@ -195,6 +194,8 @@ def an_old_restic_is_named(site):
 def play(options, directories):
     site = Site(options, 1)
     site.minutes, site.seen, site.clock = 0, set(), pathlib.Path(sandbox.HOME, "clock")
+    # In its own cgroup, a backup would yield to everything else on a busy machine, and outlast the test's limits.
+    site.one.run("mount -t tmpfs -o ro none /sys/fs/cgroup")
     volume = site.create("db")
     for number in range(directories):
         (volume / str(number)).mkdir()
