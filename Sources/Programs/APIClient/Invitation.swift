@@ -21,7 +21,7 @@ package struct Invitation: Equatable {
   package var fallbacks: [String]
   /// The servers' HTTP port, with which further URLs follow from their Raft addresses; nil if the URLs are fixed.
   package var serverPort: UInt16?
-  /// The `ssh://` address of the host through which the URLs are reached; empty for direct connections.
+  /// The `ssh://` addresses through which the URLs are reached, joined by commas; empty for direct connections.
   package var ssh = ""
 
   /// The environment variable from which every command reads an invitation.

@@ -140,6 +140,16 @@ def rights_are_those_of_the_user_the_token_or_the_invitation(site):
 
 
 @STEPS.add
+def the_next_host_is_tried_when_one_is_dead(site):
+    site.server.run("iptables -I INPUT -p tcp --dport 24 -j DROP")
+    expect_in(site.run("nomad status web", 0, "ssh://shop:24,ssh://shop:23,ssh://shop"), "running")
+    invitation = site.invite("-policy viewer -url ssh://ada@shop:23 -url ssh://ada@shop second")
+    expect_in(site.laptop.run(f"NOMAD_INVITATION={invitation} nomad acl token self"), "second")
+    expect_in(site.run("nomad status", 1, "ssh://shop:23,ssh://shop:25"), "ssh -p 23 shop", "ssh -p 25 shop")
+    expect_in(site.run("nomad status", 1, "ssh://shop,other"), "ssh://user@one,ssh://user@two")
+
+
+@STEPS.add
 def failures_are_explained(site):
     expect_in(site.run("nomad status", 1, "ssh://shop:23"), "Connection refused", "make 'ssh -p 23 shop' work")
     expect_in(site.run("PATH=/run/bin nomad status", 1), "install OpenSSH")

@@ -122,6 +122,30 @@ import Testing
     ("init --client", .answers("nomadd init --client")), ("setup", .answers("nomadd init --client")),
   ]
 
+  private static let herokuLines: [(String, String)] = [
+    ("releases", "job history shop"), ("releases -a blog", "job history blog"), ("apps", "status"),
+    ("domains", "ingress status"), ("domains:add a.test", "deploy -host a.test"), ("config", "env"),
+    ("maintenance:on", "deploy maintenance.yaml"), ("maintenance:off", "remove -yes maintenance"),
+    ("app maintenance", "deploy maintenance.yaml"), ("config:set A=b -a blog", "env set blog A=b"),
+    ("config set A=b", "env set A=b"), ("config:unset A", "env unset A"), ("config:get A", "env -reveal"),
+    ("ps:scale web=2", "scale web=2"), ("ps:restart", "restart"), ("run bash", "exec -new bash"),
+    ("releases:rollback v1", "rollback v1"), ("secrets", "env"), ("secrets print", "env -reveal"),
+    ("redeploy", "deploy"), ("addons:create x", "deploy"), ("scheduler", "deploy"), ("cron", "deploy"),
+    ("pg:backups", "volume backup status"), ("pg:backups:capture", "volume backup now"), ("pg:psql", "exec db psql"),
+    ("apps:destroy blog", "remove blog"), ("env push", "deploy"), ("env shop set A=b", "env set shop A=b"),
+  ]
+
+  @Test(arguments: herokuLines) func `the words of Heroku and Kamal get our line`(line: String, ours: String) {
+    check(line, .answers("nomad " + ours))
+  }
+
+  @Test func `some of their spellings just work`() {
+    agent.answers["/v1/job/shop/versions?diffs=false"] = ["Versions": []]
+    check("rollback v1", .asks("/v1/job/shop/revert", #""JobVersion":1"#))
+    check("logs --tail -a blog", .asks("per_page=10", "job=blog"))
+    #expect(agent.errors.contains("nomad logs -f blog"))
+  }
+
   @Test(arguments: firstGuesses + otherGuesses)
   func `a guess works, or is answered with the line to type`(line: String, outcome: Outcome) { check(line, outcome) }
 
@@ -195,7 +219,7 @@ import Testing
   @Test func `the first help and that of each verb fit a screen`() {
     agent.run("-help")
     let verbs = agent.output.matches(of: #/(?m)^ {4}([a-z-]+) {4}/#).map { String($0.1) }
-    #expect(verbs.count == 12 && verbs.contains("logs") && agent.output.count { $0 == "\n" } <= 24)
+    #expect(verbs.count == 13 && verbs.contains("logs") && agent.output.count { $0 == "\n" } <= 24)
     for verb in verbs {
       #expect(agent.run(verb + " -help") == 0 && agent.output.count { $0 == "\n" } <= 26, "\(agent.output)")
       #expect(agent.output.split(separator: "\n").prefix(3).contains { $0.hasPrefix("    nomad " + verb) })

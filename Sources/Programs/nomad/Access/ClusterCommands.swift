@@ -103,7 +103,7 @@ enum ClusterCommands {
     guard SSHDestination.isNamed(by: call.arguments[1]) else {
       throw ClientError(text: "Name the cluster as ssh://user@host. For an invitation, use 'nomad acl accept -name'.")
     }
-    let url = try SSHDestination(call.arguments[1]).text
+    let url = try SSHDestination.text(of: call.arguments[1])
     try claim(name, in: saved, call, otherwise: "another name") { $0 == url }
     let session = try call.system.ssh.session(to: url, isBare: false, isSilent: false)
     var client = try InvitationCommands.client(for: call.access(of: session), call)

@@ -130,14 +130,13 @@ enum InvitationCommands {
     let advertised = "\(client.address.scheme)://\(agent.advertiseAddrs.http)"
     let given = call.flags.strings(.url).filter { !$0.isEmpty && !SSHDestination.isNamed(by: $0) }
     let ways = call.flags.strings(.url).filter(SSHDestination.isNamed)
-    guard ways.count <= 1 else { throw ClientError(text: "An invitation can have only one ssh:// address.") }
     var urls: [String] = []
     for url in given.isEmpty ? [isLocal(client.address) ? advertised : client.address.text] : given {
       urls.append(try checked(url, call, client))
     }
     var invitation = Invitation(address: urls[0], token: "", fallbacks: Array(urls.dropFirst()))
-    if let way = ways.first {
-      invitation.ssh = try SSHDestination(way).text
+    if !ways.isEmpty {
+      invitation.ssh = try SSHDestination.text(of: ways.joined(separator: ","))
     } else if client.tunnel != nil, given.isEmpty {
       call.console.printHint("A recipient who also needs SSH adds -address ssh://USER@HOST to 'nomad acl accept'.")
     }
@@ -221,7 +220,9 @@ enum InvitationCommands {
     }
     // The environment of the call also has the address of the cluster that is chosen now.
     let way = call.flags.ifGiven(.address, call.flags.string) ?? call.system.environment()["NOMAD_ADDR"] ?? ""
-    if call.flags.isGiven(.address) || SSHDestination.isNamed(by: way) { invitation.ssh = try SSHDestination(way).text }
+    if call.flags.isGiven(.address) || SSHDestination.isNamed(by: way) {
+      invitation.ssh = try SSHDestination.text(of: way)
+    }
     try ClusterCommands.claim(name, in: saved, call, otherwise: "-name NAME") { content in
       guard let old = try? Invitation(content) else { return false }
       guard invitation.token.isEmpty else { return old.token == invitation.token }

@@ -15,6 +15,10 @@ struct Workplace {
   var isPipeline = false
   /// Those of the given paths in the checkout that Git has, each with whether it is unmodified. Nil outside Git.
   var tracked: ([String]) throws -> [String: Bool]? = { _ in nil }
+  /// By path in the checkout, the files that `-from` brings. Those that the cluster remembers come first.
+  var inherited: [String: String] = [:]
+  /// The absolute paths of further files that no build may see.
+  var secretFiles: [String] = []
 
   /// The name under which it owns files; see `FileClaims`.
   var claimant: String { isPipeline ? "pipeline" : identity.place }
@@ -45,6 +49,10 @@ struct Application {
   private(set) var blankedSecrets: [String] = []
   /// The variables that the last release had, and that now fall to another value.
   private(set) var lostVariables: [String] = []
+  /// See `EditedCheckout` for these two.
+  private(set) var overruledVariables: [String] = [], lostEdits: [String] = []
+  /// See `ApplicationCopy.sharing`.
+  var sharing: DeployLoss?
   /// See `ComposeConversion` for these three.
   private(set) var inactiveServices: [String] = [], secretFiles: [String] = [], localImages: [String] = []
   /// See `FileClaims`.
@@ -101,41 +109,51 @@ struct Application {
 
   // MARK: Compose
 
+  /// The running release with other variables; see `VariableChange`.
+  init(_ running: RunningApplication, as job: JobView, from changed: PrivateInputs, _ secrets: ApplicationSecrets) {
+    self.init(paths: running.record.inputs.paths, identity: running.origin.identity, running)
+    isCompose = true
+    submitted.job = job.json.object ?? JSONObject()
+    inputs.uncommitted = changed
+    origin = running.origin
+    origin.inputsNumber = changed.number
+    self.secrets = secrets
+  }
+
   /// No `paths` stand for the folder. `hosts` is nil unless `-host` is given.
   init(compose paths: [String], hosts: [String]?, at workplace: Workplace, _ running: RunningApplication) throws {
     self.init(paths: paths, identity: workplace.identity, running)
     isCompose = true
     let disk = workplace.host
-    func key(_ path: String) -> String { String(path.trimmingPrefix(disk.directory + "/")) }
     let former = inputs.uncommitted
-    let remembered = former.texts
+    let remembered = former.texts.merging(workplace.inherited) { own, _ in own }
+    var edited: EditedCheckout = EditedCheckout(former, on: disk)
     var (local, recalled): ([String: String], [String: String]) = ([:], [:])
     var host = disk
+    host.environment = edited.environment
     // Whoever deploys first, the volumes get names that the namespace's deployers may mount.
     host.namespace = running.namespace
     host.running = running.forCompose
     if hosts != nil || hasSameRepository == false { host.running?.hosts = [] }
     host.running?.foreignFiles = former.claims.filter { !$1.owners.contains(workplace.claimant) }.map { "./" + $0.key }
     host.read = { path in
-      let bytes = disk.read(path)
-      local[key(path)] = bytes.map { String(decoding: $0, as: UTF8.self) }
+      let bytes = edited.texts[disk.key(of: path)].map { Array($0.utf8) } ?? disk.read(path)
+      local[disk.key(of: path)] = bytes.map { String(decoding: $0, as: UTF8.self) }
       return bytes
     }
     host.remembered = { path in
-      recalled[key(path)] = remembered[key(path)]
-      return remembered[key(path)]
+      recalled[disk.key(of: path)] = remembered[disk.key(of: path)]
+      return remembered[disk.key(of: path)]
     }
     let given = paths.isEmpty ? ["."] : paths
-    try requireVariables(ComposeOutline.variables(given, name: running.name, on: host), disk.environment, running)
+    let used: [ComposeOutline.Variable] = try ComposeOutline.variables(given, name: running.name, on: host)
+    try requireVariables(used, host.environment, running)
     // So far, only Compose files and files of variables have been read.
     let variableFiles = Set(local.keys).union(recalled.keys).filter { !$0.isYAML }
+    edited.limit(to: variableFiles)
 
-    let stored = ApplicationSecrets(
-      items: running.variable.items, origins: running.record.secretOrigins, owners: running.record.secretOwners,
-      running: running.current.map(SecretReferences.items) ?? [])
-    let absent = remembered.filter {
-      disk.entry($0.key.hasPrefix("/") ? $0.key : disk.directory + "/" + $0.key) == .missing
-    }
+    let stored: ApplicationSecrets = running.secrets
+    let absent = remembered.filter { disk.entry(disk.path(ofKey: $0.key)) == .missing }
     // A short setting is found in many files, so one that this machine has somewhere counts as its own.
     let ownTexts = Array(local.values)
     func isRemembered(_ value: String) -> Bool {
@@ -149,6 +167,7 @@ struct Application {
     let conversion = try ComposeConversion.convert(given, name: running.name, hosts: hosts ?? [], on: host)
     submitted.job = try workplace.parse(conversion.job)
     take(conversion)
+    secretFiles += workplace.secretFiles
     let values = Set(conversion.secrets.map(\.value))
     let texts = local.merging(recalled) { own, _ in own }
       .filter { variableFiles.contains($0.key) || values.contains($0.value) }
@@ -169,6 +188,19 @@ struct Application {
     (inputs.uncommitted.claims, lostFiles) = (claims.claims, claims.losses)
     blankedSecrets = (secrets.dropped + secrets.replaced).isEmpty ? [] : (blankedSecrets + claims.blanked).sorted()
     try secrets.makeRoom(among: running.versions)
+    let probe: WiringProbe = WiringProbe(
+      conversion: conversion, job: job, items: secrets.chosen, texts: texts.filter { variableFiles.contains($0.key) },
+      host: host
+    ) { host in
+      let marked: ComposeConversion = try .convert(given, name: running.name, hosts: hosts ?? [], on: host)
+      return (marked, try workplace.parse(marked.job))
+    }
+    let wiring: VariableWiring = probe.wiring(referenced: Set(used.map(\.name).filter { !$0.hasPrefix("COMPOSE_") }))
+    try edited.requireMereValues(wiring)
+    inputs.uncommitted.wiring = wiring
+    inputs.uncommitted.edits = edited.edits
+    overruledVariables = edited.overruled
+    lostEdits = edited.lost
     inputs.uncommitted = inputs.uncommitted.numbered(among: running.record.recentInputs)
     origin.inputsNumber = inputs.uncommitted.number
   }

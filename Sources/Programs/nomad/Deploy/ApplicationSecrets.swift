@@ -106,6 +106,20 @@ struct ApplicationSecrets {
     }
   }
 
+  /// Stores a value that was ordered, whatever the files have said, and returns its item. The secret keeps its owners.
+  mutating func assign(_ name: String, value: String) -> String {
+    let known: [String] = generations[name, default: []].map(\.item)
+    let current: [String] = known.filter(running.contains)
+    let same: String? = (current + known).first { items[$0]?.utf8.elementsEqual(value.utf8) == true }
+    let item: String = same ?? generations[name]?.first.map { "\(name)__\($0.number + 1)" } ?? name
+    items[item] = value
+    origins[item] = origins[item] ?? Self.mark(value)
+    owners[item] = owners[item] ?? current.first.flatMap { owners[$0] }
+    chosen[name] = item
+    list(item)
+    return item
+  }
+
   /// The items that the current version reads, and whose secrets the files now lack or leave empty.
   var dropped: [String] {
     running.filter { items[$0] != nil && !wanted.contains($0) && chosen[Self.secret(of: $0)] == nil }.sorted()

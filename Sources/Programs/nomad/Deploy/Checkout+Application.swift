@@ -37,7 +37,7 @@ extension Checkout {
     guard paths.count == 1 else {
       throw ClientError(text: "name one of \(paths.joined(separator: ", ")), as in: nomad deploy \(paths[0])")
     }
-    if let flag = [FlagName.name, .host].first(where: call.flags.isGiven) {
+    if let flag = [FlagName.name, .host, .from, .envFile].first(where: call.flags.isGiven) {
       throw ClientError(text: "-\(flag.rawValue) is for Compose files; give the job file a variable, and use -var")
     }
     guard let submitted = SubmittedJob.read(call, path: paths[0]), let own = submitted.client(call) else { return nil }
@@ -92,6 +92,12 @@ extension Checkout {
     }
     workplace.isPipeline = identity.place.isEmpty || !["", "false", "0"].contains(call.environment("CI") ?? "")
     workplace.tracked = tracked
+    if let file: String = call.system.variablesFile {
+      workplace.secretFiles = [file.normalizedPath]
+      workplace.tracked = { try tracked($0)?.filter { $0.key != ".env" } }
+    }
+    let source: RunningApplication? = try ApplicationCopy.source(for: running.name, client, call)
+    if let source { try inherit(from: source, into: &workplace, running) }
     let hosts = call.flags.isGiven(.host) ? call.flags.strings(.host).filter { !$0.isEmpty } : nil
     return { [workplace] kept in
       var workplace: Workplace = workplace
@@ -100,7 +106,24 @@ extension Checkout {
       var application = try Application(compose: paths, hosts: hosts, at: workplace, running)
       application.volumeAmendments = try volumeFiles()
       application.hasGivenName = call.flags.isGiven(.name)
+      application.sharing = try ApplicationCopy.sharing(by: application, running, from: source, client)
       return application
     }
+  }
+
+  /// Hides this checkout's own files of settings, unless they are as committed, so that remembered ones stand in.
+  private func inherit(from source: RunningApplication, into workplace: inout Workplace, _ running: RunningApplication)
+    throws
+  {
+    workplace.inherited = ApplicationCopy.files(of: source)
+    let all: Set<String> = Set(workplace.inherited.keys).union(running.privateInputs.texts.keys).union([".env"])
+    let committed: [String: Bool] = try tracked(all.filter { !$0.hasPrefix("/") }.sorted()) ?? [:]
+    let disk: ComposeHost = workplace.host
+    let hidden: [String] = all.filter { committed[$0] != true && !$0.isYAML }.map {
+      disk.path(ofKey: $0).normalizedPath
+    }
+    workplace.secretFiles = hidden
+    workplace.host.entry = { hidden.contains($0) ? .missing : disk.entry($0) }
+    workplace.host.read = { hidden.contains($0) ? nil : disk.read($0) }
   }
 }

@@ -17,6 +17,9 @@ struct Checkout {
   init(_ call: Invocation) throws {
     self.call = call
     directory = call.system.currentDirectory
+    if let file: String = call.flags.ifGiven(.envFile, call.flags.string), file.isEmpty || !call.system.exists(file) {
+      throw ClientError(text: "the -env-file \(file.quoted) does not exist")
+    }
     do {
       if call.arguments.first == "-" { try unpack() }
       try locate(call.arguments.drop { $0 == "-" })
@@ -36,6 +39,7 @@ struct Checkout {
   var invocation: Invocation {
     var moved = call
     moved.system.currentDirectory = directory
+    moved.system.variablesFile = call.flags.ifGiven(.envFile, call.flags.string).map(call.system.absolute)
     moved.system.archive = temporary.map { $0 + "/files" }
     return moved
   }

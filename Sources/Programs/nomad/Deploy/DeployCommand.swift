@@ -9,8 +9,9 @@ import Workload
 /// pushes and writes.
 struct DeployCommand {
   private let plan: DeployPlan
-  private let images: ApplicationImages
-  private var volumes: ApplicationVolumes
+  /// These two are nil for a release that only changes variables.
+  private var images: ApplicationImages?
+  private var volumes: ApplicationVolumes?
   private let client: APIClient
   private let call: Invocation
 
@@ -36,6 +37,8 @@ struct DeployCommand {
       options: [
         Option(.host, .strings, "[<service>[:<port>]=]<name>", "Serve this host name. Repeatable, and remembered."),
         Option(.name, .string, "<name>", "The application's name. Another name makes a separate copy."),
+        Option(.from, .string, "<application>", "Give a new copy the settings and secrets of this one."),
+        Option(.envFile, .string, "<path>", "Read this file in the place of .env."),
         Option(.pull, help: "Upgrade to the images that the tags mean now."),
         Option(.dryRun, help: "Stop after the plan, and build nothing."),
         Option(.json, help: "Print the plan as JSON, and all else on standard error."),
@@ -67,7 +70,7 @@ struct DeployCommand {
     var images = try ApplicationImages(for: application, replacing: running.current, client, checkout.invocation)
     var kept: KeptData = KeptData()
     var shownNotes: [String] = call.flags.bool(.verbose) ? [] : application.inputs.notes
-    printRememberedFiles(of: application, call)
+    printRememberedFiles(of: application, running, call)
 
     /// Fits the application to its images' volumes and to the data among its sources. Returns false if it did fit.
     func keepData(isChanged: Bool) throws -> Bool {
@@ -130,9 +133,14 @@ struct DeployCommand {
     return DeployCommand(plan: plan, images: images, volumes: volumes, client: client, call: call)
   }
 
-  private static func printRememberedFiles(of application: Application, _ call: Invocation) {
+  private static func printRememberedFiles(
+    of application: Application, _ running: RunningApplication, _ call: Invocation
+  ) {
     for file in application.rememberedFiles {
-      call.console.print("==> \(file.withoutControls()) is not here, so that of the last release is used")
+      let isNew: Bool = running.privateInputs.texts[file] == nil
+      let copied: String = isNew ? "is taken from \(call.flags.string(.from))" : "stays that of the last release"
+      let text: String = call.flags.isGiven(.from) ? copied : "is not here, so that of the last release is used"
+      call.console.print("==> \(file) \(text)".withoutControls())
     }
   }
 
@@ -159,7 +167,9 @@ struct DeployCommand {
     guard !open.isEmpty, !call.flags.bool(.yes) else { return true }
     if call.console.isInputTerminal { return call.confirm("Accept \(open.count == 1 ? "this loss" : "these losses")?") }
     let options = open.map { "-lose " + $0.name.shellQuoted }.joined(separator: " ")
-    let other = open[0].name == job ? "choose another -name, or " : ""
+    let isShared: Bool = open.contains { $0.name == ApplicationCopy.lossName }
+    let copying: String = isShared ? "give it others with -env-file FILE or -from APPLICATION, or " : ""
+    let other = open[0].name == job ? "choose another -name, or " : copying
     let text =
       "nothing was changed, because \(open.map(\.text).joined(separator: ", and ")); \(other)to accept that, add "
     throw ClientError(text: (text + options).withoutControls())
@@ -177,11 +187,12 @@ struct DeployCommand {
 
   // MARK: Releasing
 
-  private mutating func release() throws -> Int32 {
+  mutating func release() throws -> Int32 {
     try ChildProgram.requireNoInterruption()
     try requireTurn()
     if isChanged { try OrderSupport.require(for: job, client) }
-    try images.push(call)
+    try images?.push(call)
+    if isChanged { try MigrationSnapshot.take(before: plan, client, call) }
     let routes = JobRoutes(job, replacing: running.current, client)
     var stored = running.record.variable
     let reply = try write(record: &stored)
@@ -219,7 +230,7 @@ struct DeployCommand {
       switch step {
       case .record(let items): isWritten = try record.write(items, client)
       case .secrets(let items): isWritten = try variable.write(items, client)
-      case .volumes: try volumes.provide(for: job, call)
+      case .volumes: try volumes?.provide(for: job, call)
       case .register(let job): reply = try register(job)
       }
       guard !isWritten else { continue }
@@ -300,5 +311,22 @@ struct DeployCommand {
         .map { "\(stub.taskGroup): port \($0.value) of \(stub.nodeName) (\($0.hostIP))" }
     }
     return Set(lines).sorted()
+  }
+}
+
+extension DeployCommand {
+  /// For an application that differs from the running one only in its variables. Prints which services that changes.
+  init(releasing application: Application, after running: RunningApplication, _ client: APIClient, _ call: Invocation)
+    throws
+  {
+    let body: RequestBody<JobRequestField> = [.job: application.job.json, .diff: true]
+    let diff: DiffView = try client.json(client.put(running.path + "/plan", [], body)).as(PlanView.self).diff
+    let commit: String = running.current?.definition.releaseBlock?.commit ?? ""
+    let plan: DeployPlan = DeployPlan(application, running, diff: diff, commit: commit)
+    try plan.requireRoomInRecord()
+    self.init(plan: plan, images: nil, volumes: nil, client: client, call: call)
+    call.console.print(plan.title + (plan.isChanged ? "" : ": nothing has changed"))
+    let shown: [DeployPlan.Change] = application.secrets.changes + plan.changes.filter { $0.kind == "service" }
+    for row in shown { call.console.print("    \(row.kind) \(row.name): \(row.text)".withoutControls()) }
   }
 }

@@ -34,6 +34,10 @@ struct DeployLoss: Equatable {
     losses += application.secrets.overruled.map {
       .init(name: $0, text: "the value of \($0) that was set in the cluster would give way to that of the files")
     }
+    losses += application.lostEdits.map {
+      .init(name: $0, text: "what 'nomad env' has made of \($0) would give way to this checkout's value")
+    }
+    if let sharing: DeployLoss = application.sharing { losses.append(sharing) }
     for name in application.foreignSecrets where !running.has(.overlooksSecret) {
       losses.append(.init(name: name, text: "the secret \(name), which another checkout has set, would be replaced"))
     }

@@ -52,6 +52,9 @@ struct DeployPlan {
       Change("secret", $0, "no longer used: it is empty or gone in the files")
     }
     changes = found.filter { $0.kind == "image" } + application.secrets.changes + dropped
+    changes += application.overruledVariables.map {
+      Change("variable", $0, "stays as 'nomad env' has left it; this checkout is behind")
+    }
     changes += found.filter { $0.kind != "image" }
     let (old, new) = (Set(running.current?.routes.map(\.rule) ?? []), Set(job.routes.map(\.rule)))
     changes += old.symmetricDifference(new).sorted().map { Change("route", $0, old.contains($0) ? "removed" : "new") }

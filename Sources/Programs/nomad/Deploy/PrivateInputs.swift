@@ -21,6 +21,10 @@ struct PrivateInputs: Equatable {
   var exported: [String: String] = [:]
   /// By path in the checkout.
   var claims: [String: Claim] = [:]
+  /// By variable, what `nomad env` has changed in `texts`.
+  var edits: [String: VariableEdit] = [:]
+  /// Nil in the records of former versions.
+  var wiring: VariableWiring?
 
   init() {}
 
@@ -28,6 +32,8 @@ struct PrivateInputs: Equatable {
     (number, variables) = (json.integer("Number"), json.texts("Variables"))
     for row in json.rows("Texts") { texts[row.text("Path")] = row.text("Text") }
     for row in json.rows("Exported") { exported[row.text("Name")] = row.text("Mark") }
+    for row in json.rows("Edits") { edits[row.text("Name")] = VariableEdit(row) }
+    if let stored: JSONValue = json["Wiring"], !stored.isNull { wiring = VariableWiring(stored) }
     for row in json.rows("Claims") {
       claims[row.text("Path")] = Claim(
         hash: row.text("Hash"), owners: Set(row.texts("Owners")), isComposeFile: row.flag("Compose"))
@@ -43,9 +49,11 @@ struct PrivateInputs: Equatable {
       ]
     }
     let marks = exported.sorted { $0.key < $1.key }.map { ["Name": .string($0), "Mark": .string($1)] as JSONValue }
+    let changes: [JSONValue] = edits.sorted { $0.key < $1.key }.map { $0.value.json(named: $0.key) }
+    let routes: JSONValue = wiring?.json ?? .null
     return [
       "Number": .integer(number), "Variables": JSONValue(texts: variables), "Texts": .array(files),
-      "Claims": .array(rows), "Exported": .array(marks),
+      "Claims": .array(rows), "Exported": .array(marks), "Edits": .array(changes), "Wiring": routes,
     ]
   }
 

@@ -39,6 +39,12 @@ struct RunningApplication {
     return own ?? record.inputs.uncommitted
   }
 
+  var secrets: ApplicationSecrets {
+    ApplicationSecrets(
+      items: variable.items, origins: record.secretOrigins, owners: record.secretOwners,
+      running: current.map(SecretReferences.items) ?? [])
+  }
+
   /// The namespace's dynamic host volumes; nil if they have not been read.
   private(set) var volumes: [VolumeView]?
   /// The volumes of other applications whose names this one's could get.

@@ -4,7 +4,19 @@ import HTTP
 /// The places where a converted job reads items of its variable: `${secret.job.ITEM}` in a task's `env` and `config`,
 /// and a `SecretTemplate`.
 enum SecretReferences {
-  private static let start = "${secret.job."
+  static let start = "${secret.job."
+
+  static func reference(to item: String) -> String { start + item + "}" }
+
+  /// A text of a task's `env`, with what `value` returns for each item in the place of its reference.
+  static func filling(_ text: String, with value: (String) -> String) -> String {
+    let parts: [String] = text.parts(separatedBy: start)
+    let rest: [String] = parts.dropFirst().map { part in
+      let item: String = String(decoding: part.utf8.prefix { $0 != UInt8(ascii: "}") }, as: UTF8.self)
+      return value(item) + String(decoding: part.utf8.dropFirst(item.utf8.count + 1), as: UTF8.self)
+    }
+    return parts[0] + rest.joined()
+  }
 
   /// Nil unless the template is nothing but an item.
   static func item(ofTemplate text: String, job: String) -> String? {
@@ -64,7 +76,7 @@ enum SecretReferences {
 
 extension JSONValue {
   /// Changes the elements of a member that is an array.
-  fileprivate func changingEach(_ name: String, _ change: (JSONValue) -> JSONValue) -> JSONValue {
+  func changingEach(_ name: String, _ change: (JSONValue) -> JSONValue) -> JSONValue {
     guard var object, let elements = object[name]?.array else { return self }
     object[name] = .array(elements.map(change))
     return .object(object)

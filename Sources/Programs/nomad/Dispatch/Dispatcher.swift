@@ -52,17 +52,22 @@ struct Dispatcher {
     case ("start", nil): return "To start the application of this folder, run: nomad deploy"
     case ("start", let name?): return "To start a service, run: nomad scale \((name + "=1").shellQuoted)"
     case ("cp", _): return "To copy a file out of a service, run: nomad exec -t=false SERVICE cat PATH >FILE"
-    case ("config", nil): return "To check a Compose file, run: nomad deploy -dry-run"
+    case ("config", nil):
+      return "To list variables, run: nomad env. To check a Compose file, run: nomad deploy -dry-run"
+    case ("config", "set"), ("config", "unset"), ("config", "get"):
+      return foreignMeaning(of: arguments).map { "For an application's variables, run: " + $0 }
+    case ("env", "push"): return "To release the folder's .env, run: nomad deploy"
     case ("deploy", let name?) where arguments[1] == name && !system.exists(name) && !name.contains(/[.\/]/):
       return "The arguments are files. To release the whole application of this folder, run: nomad deploy"
     default: break
     }
-    let isForCompose = arguments.contains("--rm") || names.count > 1 && !arguments[1].hasPrefix("-")
+    let isForHeroku = names.first.map { !system.exists($0) && !$0.contains("/") } == true
+    let isForCompose = arguments.contains("--rm") || isForHeroku || names.count > 1 && !arguments[1].hasPrefix("-")
     guard arguments.first == "run", isForCompose, names.first?.contains(".") == false else { return nil }
     return foreignMeaning(of: arguments).map { "To run a command in a fresh copy of a service: " + $0 }
   }
 
-  /// Our command line for one of Docker, Compose or Kamal.
+  /// Our command line for one of Docker, Compose, Heroku or Kamal.
   private func foreignMeaning(of arguments: [String]) -> String? {
     let words = ForeignCommand.meaning(of: arguments, self) {
       // Without a name the line has a placeholder.
@@ -112,6 +117,10 @@ struct Dispatcher {
       return 1
     }
     guard let command = command(for: Array(path)) else {
+      if names(after: [first]).isEmpty, let recipe: String = ForeignCommand.recipe(for: arguments) {
+        console.error("Unknown command \("nomad \(first)".quoted). " + recipe)
+        return 127
+      }
       guard names(after: [first]).isEmpty || first == "service" && path.count > 1,
         let line = foreignMeaning(of: arguments)
       else { return printGroupHelp(Array(path), wantsHelp: wantsHelp) }
@@ -211,7 +220,7 @@ struct Dispatcher {
   private static let synonyms: KeyValuePairs<[String], [String]> = [
     ["list", "ls", "ps"]: ["list", "status"], ["delete", "remove", "rm", "destroy"]: ["remove", "delete", "purge"],
     ["up", "apply", "release", "redeploy"]: ["run"], ["down"]: ["stop"], ["undo"]: ["revert"],
-    ["secret", "secrets", "env"]: ["var"], ["shell", "ssh", "console"]: ["exec"], ["top", "stats"]: ["usage"],
+    ["shell", "ssh", "console"]: ["exec"], ["top", "stats"]: ["usage"],
     ["events"]: ["timeline"], ["log", "tail"]: ["logs"], ["resize"]: ["grow"], ["rebalance"]: ["spread"],
   ]
 
@@ -246,7 +255,7 @@ struct Dispatcher {
     \(lines(verbs, after: []))
 
     'nomad <verb> -help' shows examples. 'nomadd init --client' sets up the first server.
-    'nomad -help=all' lists the commands for secrets, volumes, hosts, access and Nomad's jobs.
+    'nomad -help=all' lists the commands for volumes, hosts, access and Nomad's jobs.
     """
   }
 
@@ -256,7 +265,7 @@ struct Dispatcher {
       + "Other commands:\n\(lines(others, after: []))"
   }
 
-  private var verbs: [String] { commands.filter { $0.spellings != nil }.map(\.name) }
+  private var verbs: [String] { commands.filter { $0.spellings != nil && $0.words.count == 1 }.map(\.name) }
 
   private func lines(_ names: [String], after path: [String]) -> String {
     let width = names.map(\.count).max() ?? 0

@@ -69,6 +69,7 @@ enum FlagName: String, CustomStringConvertible {
   case enable
   case enableCustomUpgrades = "enable-custom-upgrades"
   case enableRedundancyZones = "enable-redundancy-zones"
+  case envFile = "env-file"
   case evalPriority = "eval-priority"
   case evals
   case f
@@ -186,6 +187,7 @@ enum FlagName: String, CustomStringConvertible {
   case rejectJobRegistration = "reject-job-registration"
   case remove
   case reschedule
+  case reveal
   case roleID = "role-id"
   case roleName = "role-name"
   case rollback

@@ -38,9 +38,13 @@ enum ComposeCommand {
 
   /// This machine, seen from the current directory.
   static func host(for call: Invocation) -> ComposeHost {
+    let system: LocalSystem = call.system
+    func real(_ path: String) -> String {
+      path == system.currentDirectory + "/.env" ? system.variablesFile ?? path : path
+    }
     var host = ComposeHost(
-      directory: call.system.currentDirectory, environment: call.system.environment(), entry: entry,
-      read: { try? readFile($0) })
+      directory: system.currentDirectory, environment: system.environment(), entry: { entry(at: real($0)) },
+      read: { try? readFile(real($0)) })
     host.resolve = LocalSystem.resolve
     host.archive = call.system.archive
     host.refusalOfTag = { IngressProblem(ofTag: $0)?.description }

@@ -91,6 +91,9 @@ enum JobChangeCommands {
       let reader = ImpactWarnings(match.client, call).client
       let versions = (try? reader.get(match.path + "/versions", as: JobVersionsView.self).versions) ?? []
       let target = versions.first { $0.version == version }
+      ImpactWarnings(match.client, call).warn { check throws(ClientError) in
+        try MigrationSnapshot.warnings(forReturnTo: version, among: versions, check.client)
+      }
       let downgrades = target.map { ImpactWarnings.downgrades(from: versions[0], to: $0) } ?? []
       guard ImpactWarnings(match.client, call).confirm({ _ throws(ClientError) in downgrades }) else { return 1 }
       if call.flags.bool(.skipCanary) { return try revertWithoutCanaries(match, to: version, call) }
@@ -176,6 +179,8 @@ enum JobChangeCommands {
     let answer = try client.get(
       "/v1/job/\(job.percentEncoded())/versions", [("diffs", "false")], as: JobVersionsView.self)
     guard let version = answer.versions.first(where: { $0.versionTag?.name == tag }) else {
+      // The web UI writes a version as v1.
+      if tag.hasPrefix("v"), let number: UInt32 = UInt32(tag.dropFirst()) { return Int64(number) }
       throw ClientError(text: "version tag \(tag) not found for job \(job)")
     }
     return version.version

@@ -8,9 +8,25 @@ struct SSHDestination {
 
   static func isNamed(by url: String) -> Bool { url.hasPrefix("ssh://") }
 
+  /// The hosts of an address that may name several, with commas between them.
+  static func all(in urls: String) throws(ClientError) -> [SSHDestination] {
+    var result: [SSHDestination] = []
+    for url in urls.split(separator: ",", omittingEmptySubsequences: false) {
+      result.append(try SSHDestination(String(url.drop { $0 == " " })))
+    }
+    return result
+  }
+
+  /// Such an address as it is saved.
+  static func text(of urls: String) throws(ClientError) -> String {
+    try all(in: urls).map(\.text).joined(separator: ",")
+  }
+
   /// Invitations come from other people, so nothing passes that `ssh` or the shell of a `ProxyCommand` would interpret.
   init(_ url: String) throws(ClientError) {
-    let invalid = ClientError(text: "An SSH address looks like ssh://user@host:22, without a password or a path.")
+    let invalid = ClientError(
+      text: "An SSH address looks like ssh://user@host:22, without a password or a path. Write several as "
+        + "ssh://user@one,ssh://user@two.")
     guard Self.isNamed(by: url), let address = try? Address(url), address.port != 0 else { throw invalid }
     let user = address.userInfo.map { $0 + "@" } ?? ""
     text = "ssh://" + user + address.authority

@@ -15,11 +15,12 @@ final class SSHSession: Tunnel {
   var hasEnded: Bool { awaitDescriptors([(channel.socket, POLLIN)], withinMilliseconds: 0)[0] }
 
   /// Logs in. With `isBare`, the host keeps its user's access to itself. With `isSilent`, `ssh` asks nothing.
-  init(to destination: SSHDestination, isBare: Bool, isSilent: Bool) throws(TransportError) {
+  /// A host that is not the `isLast` to try gets five seconds to answer, where `ssh` would wait for minutes.
+  init(to destination: SSHDestination, isBare: Bool, isSilent: Bool, isLast: Bool) throws(TransportError) {
     // These override what a configuration has for interactive logins. Probes find a dead link within a minute.
     let settings =
       ["ClearAllForwardings=yes", "RemoteCommand=none", "ServerAliveInterval=15"]
-      + (isSilent ? ["BatchMode=yes", "ConnectTimeout=2", "LogLevel=QUIET"] : [])
+      + (isSilent ? ["BatchMode=yes", "ConnectTimeout=2", "LogLevel=QUIET"] : isLast ? [] : ["ConnectTimeout=5"])
     var words = ["ssh", "-T", "-a", "-x"] + settings.flatMap { ["-o", $0] } + destination.arguments
     words.append("nomad " + RelayCommand.name + (isBare ? " -bare" : ""))
     let (own, other) = try makeSocketPair(SOCK_SEQPACKET)
@@ -62,16 +63,22 @@ final class SSHLogin {
 
   func session(to url: String, isBare: Bool, isSilent: Bool) throws(ClientError) -> SSHSession {
     if let refusal { throw ClientError(text: refusal) }
-    let destination = try SSHDestination(url)
-    if let session, session.name == destination.text { return session }
-    do throws(TransportError) {
-      let new = try SSHSession(to: destination, isBare: isBare, isSilent: isSilent)
-      session = new
-      return new
-    } catch {
-      refusal = error.text
-      throw ClientError(text: error.text)
+    let all: [SSHDestination] = try SSHDestination.all(in: url)
+    if let session, all.contains(where: { $0.text == session.name }) { return session }
+    var failures: [String] = []
+    for destination in all {
+      do throws(TransportError) {
+        let isLast: Bool = failures.count == all.count - 1
+        let new = try SSHSession(to: destination, isBare: isBare, isSilent: isSilent, isLast: isLast)
+        session = new
+        return new
+      } catch {
+        failures.append(error.text)
+      }
     }
+    let text: String = failures.joined(separator: "\n")
+    refusal = text
+    throw ClientError(text: text)
   }
 
   /// What to tell the user of a failed command if the session has ended under it.

@@ -24,6 +24,8 @@ struct LocalSystem {
   let ssh = SSHLogin()
   /// The folder into which somebody else's archive was unpacked. What its files ask for has to be inside it.
   var archive: String?
+  /// The absolute path of the file that is read in the place of the current directory's `.env`.
+  var variablesFile: String?
 
   static var real: LocalSystem {
     LocalSystem(

@@ -35,7 +35,12 @@ enum VariableSetCommand {
       call.console.print("Stored \(input.keys.sorted().joined(separator: ", ")) in \(input.path).")
       return call.attempt("The items are stored, but running tasks may keep the old values") {
         let readers = try VariableReader.all(of: variable, items: keys, client)
-        if readers.isEmpty { call.console.print("No job that you may read names these items, so nothing restarts.") }
+        if readers.isEmpty {
+          call.console.print("No job that you may read names these items, so nothing restarts.")
+          if input.path.hasPrefix("nomad/jobs/") {
+            call.console.printHint("To give a Compose application a new variable, run: nomad env set NAME=VALUE")
+          }
+        }
         return restart(readers, of: variable, client, call)
       }
     }

@@ -43,11 +43,13 @@ struct ApplicationVerb {
       options + (reportsOutcome ? [Option(.json, help: "Print the outcome as JSON, and all else on stderr.")] : [])
     let nomads = (forInstance?.ownOptions ?? []).filter { option in !own.contains { $0.name == option.name } }
     var command = Subcommand(
-      words: [name], synopsis: synopsis, usage: "[options] " + usage,
+      words: name.split(separator: " ").map(String.init), synopsis: synopsis, usage: "[options] " + usage,
       help: lines.joined(separator: "\n") + "\n\n" + help,
       essentials: essentials, options: own + nomads, forwardsArguments: forInstance?.forwardsArguments ?? false
     ) { call in run(call) }
     command.spellings = spellings
+    // Heroku names the application with an option.
+    command.spellings?.beforeArguments.formUnion(["a", "app"])
     command.takesApplication = true
     return command
   }

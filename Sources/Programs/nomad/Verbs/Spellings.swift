@@ -1,7 +1,7 @@
 import Base
 import Flags
 
-/// How Docker, Compose and Kamal spell the options of one verb. Each would otherwise be an error.
+/// How Docker, Compose, Heroku and Kamal spell the options of one verb. Each would otherwise be an error.
 struct Spellings {
   /// Our name for each of theirs, perhaps with a value.
   var renamed: [String: String] = [:]
@@ -52,8 +52,8 @@ struct Spellings {
   }
 }
 
-/// Commands of Docker, Compose and Kamal. They are answered with our line and never run, because each means a little
-/// more or less here: `up` releases to a cluster, and `down` keeps the job.
+/// Commands of Docker, Compose, Heroku and Kamal. They are answered with our line and never run, because each means a
+/// little more or less here: `up` releases to a cluster, and `down` keeps the job.
 enum ForeignCommand {
   /// Words that only say whose command follows.
   private static let prefixes: Set = ["app", "accessory", "compose", "container", "docker", "service", "stack"]
@@ -65,7 +65,55 @@ enum ForeignCommand {
     ["log", "tail"]: ["logs"], ["attach"]: ["logs", "-f"], ["revert", "undo"]: ["rollback"],
     ["events", "audit"]: ["history"], ["run"]: ["exec", "-new"], shells: ["exec"], ["port"]: ["port-forward"],
     ["top", "stats"]: ["job", "usage"], ["images"]: ["image", "list"],
+    ["apps", "info", "version"]: ["status"], ["create"]: ["deploy"], ["open", "dashboard"]: ["ui"],
+    ["releases"]: ["job", "history"], ["domains", "certs", "proxy"]: ["ingress", "status"],
+    ["domains:add"]: ["deploy", "-host"], ["secret", "secrets"]: ["env"],
+    ["config:get", "secrets:print", "secrets:get"]: ["env", "-reveal"],
+    ["config:set", "config:add", "config:edit", "secrets:set"]: ["env", "set"],
+    ["config:unset", "config:remove", "secrets:unset"]: ["env", "unset"], ["secrets:list"]: ["env"],
+    ["pg:backups", "backups"]: ["volume", "backup", "status"], ["pg:backups:capture"]: ["volume", "backup", "now"],
+    ["pg:backups:schedule"]: ["volume", "backup", "enable"], ["pg:backups:restore"]: ["volume", "restore"],
+    ["access", "members"]: ["acl", "token", "list"], ["access:add", "members:add"]: ["acl", "invite"],
   ]
+  /// What is no command here, but a part of the Compose file.
+  private static let recipes: KeyValuePairs<[String], String> = [
+    ["scheduler", "cron", "schedule"]: "Give a service a line such as x-schedule: \"0 3 * * *\", and run: nomad deploy",
+    ["addons"]:
+      "A database, a cache or a task with x-schedule is a service in compose.yaml. Add it, and run: nomad deploy",
+    ["maintenance:off", "live"]: "To take the maintenance page away, run: nomad remove -yes maintenance",
+    ["maintenance"]:
+      "Save the page of docs/guide/hosting.md as maintenance.yaml, and run: nomad deploy maintenance.yaml",
+    ["pg", "psql"]: "For a database in the service db, run: nomad exec db psql -U postgres",
+    ["redis"]: "For Redis in the service redis, run: nomad exec redis redis-cli",
+    ["fork", "pipelines", "reviewapps"]: "To make a copy, run: nomad deploy -name COPY -from APPLICATION -host NAME",
+    ["domains:remove"]: "Name the host names that stay: nomad deploy -host NAME",
+  ]
+  /// Heroku's topics whose commands are ours without the topic, as `ps:scale` is.
+  private static let topics: [String] = ["ps", "apps", "releases", "dyno", "auth"]
+
+  /// The longest start of `TOPIC:COMMAND` that a table has, or else the word that is to be tried as ours.
+  private static func entry(for word: String) -> String {
+    let parts: [String] = word.split(separator: ":").map(String.init)
+    if parts.count == 2, topics.contains(parts[0]) { return parts[1] }
+    let known: [String] = meanings.flatMap(\.key) + recipes.flatMap(\.key)
+    return parts.indices.map { parts[...$0].joined(separator: ":") }.last(where: known.contains) ?? word
+  }
+
+  /// Its first word as the tables have it. Kamal writes a space where Heroku has a colon.
+  private static func takeCommand(from rest: inout ArraySlice<String>) -> String? {
+    guard let first: String = rest.popFirst() else { return nil }
+    guard let next: String = rest.first, (meanings.flatMap(\.key) + recipes.flatMap(\.key)).contains(first + ":" + next)
+    else { return entry(for: first) }
+    rest = rest.dropFirst()
+    return first + ":" + next
+  }
+
+  /// The sentence for a command that has no counterpart; nil for any other.
+  static func recipe(for typed: [String]) -> String? {
+    var rest: ArraySlice<String> = typed.drop(while: prefixes.contains)
+    return takeCommand(from: &rest).flatMap { word in recipes.first { $0.key.contains(word) }?.value }
+  }
+
   private static let shells = ["shell", "console", "ssh", "bash", "sh"]
 
   /// The words to type after `nomad`; nil if `typed` is no such command. `folder` is the folder's application.
@@ -77,24 +125,27 @@ enum ForeignCommand {
       leading += rest.prefix(2)
       rest = rest.dropFirst(2)
     }
-    guard let word = rest.popFirst() ?? (typed == ["compose"] ? "up" : nil) else { return nil }
+    guard let word = takeCommand(from: &rest) ?? (typed == ["compose"] ? "up" : nil) else { return nil }
     var line = meanings.first { $0.key.contains(word) }?.value ?? [word]
     if word == "down", rest.contains(where: ["-v", "--volumes"].contains) { line = ["remove"] }
     guard let command = dispatcher.command(for: line) else { return nil }
     guard let spellings = command.spellings else {
-      guard line != [word] else { return nil }
-      return line + (command.commandLine.usage.hasSuffix("<job>") ? [folder() ?? "APPLICATION"] : [])
+      guard line != [word] || typed.first?.contains(":") == true else { return nil }
+      let named: String? = Spellings(beforeArguments: ["a", "app"]).parts(of: Array(rest), []).files.first
+      return line + (command.commandLine.usage.hasSuffix("<job>") ? [named ?? folder() ?? "APPLICATION"] : [])
     }
     let options = command.commandLine.options
     let parts = spellings.parts(of: leading.filter { _ in !command.takesApplication } + rest, options)
     line += parts.options.filter { words in
       options.contains { $0.name == words[0].drop { $0 == "-" }.prefix { $0 != "=" } }
     }.flatMap { $0 }
+    if line.contains("-reveal") { return line + parts.files }
+    if word == "domains:add" { return line + [parts.arguments.first ?? "NAME"] }
     // A release is always of the whole application.
     guard command.takesApplication else { return line + parts.files }
     let project = leading.firstIndex(where: ["-p", "--project-name"].contains).map { leading[$0 + 1] }
     // Without a name, our `status` is about the whole cluster.
-    let application = project ?? (word == "ps" && parts.arguments.isEmpty ? folder() : nil)
+    let application = project ?? parts.files.first ?? (word == "ps" && parts.arguments.isEmpty ? folder() : nil)
     return line + (application.map { [$0] } ?? []) + parts.arguments + (shells.contains(word) ? ["sh"] : [])
   }
 }

@@ -41,6 +41,11 @@ struct Subject {
     let folder = words.isEmpty ? try FolderApplication.name(call) : try? FolderApplication.name(call)
     let unknown = Subject(source: .unknown, application: words.first ?? "", words: Array(words.dropFirst()))
     if isNomads, folder == nil, words.count < 2 { return unknown }
+    // An assignment is no name, and its value must not get into a URL or a message.
+    if operands == .ofApplication, unknown.application.contains("=") {
+      guard let folder else { return Subject(source: .unknown, application: "", words: words) }
+      return Subject(source: .folder, application: folder, words: words, services: try services(of: folder, client))
+    }
     var named = unknown
     named.source = .word
     if !words.isEmpty { named.services = try services(of: named.application, client) }

@@ -9,7 +9,8 @@ enum Verbs {
       renamed: ["p": "name", "project-name": "name"], implied: ["d", "build", "wait", "remove-orphans"],
       beforeArguments: ["f", "file", "c", "compose-file"], mixesOptions: false)
     return [deploy]
-      + [status, logs, exec, restart, scale, rollback, stop, remove, history, portForward, ui].map(\.command)
+      + [status, logs, exec, EnvCommand.list, restart, scale, rollback, stop, remove, history, portForward, ui]
+      .map(\.command) + [EnvCommand.set.command, EnvCommand.unset.command]
   }
 
   private static var status: ApplicationVerb {
@@ -44,6 +45,11 @@ enum Verbs {
         guard call.flags.bool(.tail) else { return nil }
         var arguments = call.arguments
         guard let index = arguments.firstIndex(where: { $0 == "all" || Int($0) != nil }) else {
+          // To Heroku, this option means -f.
+          if !call.flags.bool(.f), !call.flags.isGiven(.n) {
+            let words: [String] = ["nomad", "logs", "-f"] + arguments
+            call.console.printHint("To follow the output, run: " + words.map(\.shellQuoted).joined(separator: " "))
+          }
           return ("-n=\(call.flags.ifGiven(.n, call.flags.integer) ?? 10)", arguments)
         }
         let count = arguments.remove(at: index)
