@@ -41,7 +41,7 @@ nav:
   - Run applications:
       - docs/guide/jobs.md
       - docs/guide/releases.md
-      - Variables and previews: guide/settings.md
+      - docs/guide/settings.md
       - docs/guide/schedules.md
       - docs/guide/tasks.md
       - docs/guide/order.md
