@@ -128,7 +128,7 @@ import Testing
 
   @Test func `only the variable's own lines change`() {
     let text = "A='1\nB=2' B=3 # note\r\n# B=4\nexport B = \"x\\\"\ny\"\nC"
-    #expect(VariableFile(text).names == ["A", "B", "B", "C"] && VariableFile(text).value(of: "B") == "x\"\ny")
-    #expect(VariableFile(text).setting("B", to: "5") == "A='1\nB=2' B=\"5\" # note\r\n# B=4\nB=\"5\"\nC")
+    #expect(EnvFile(text).names == ["A", "B", "B", "C"] && EnvFile(text).value(of: "B") == "x\"\ny")
+    #expect(EnvFile(text).setting("B", to: "5") == "A='1\nB=2' B=\"5\" # note\r\n# B=4\nB=\"5\"\nC")
   }
 }

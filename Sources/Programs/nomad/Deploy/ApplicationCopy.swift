@@ -28,7 +28,7 @@ enum ApplicationCopy {
     for name in wiring.routes.keys.sorted() {
       guard let value: String = source.value(of: name) else { continue }
       for path in wiring.files(of: name, in: texts) {
-        let file: VariableFile = VariableFile(texts[path] ?? "")
+        let file: EnvFile = EnvFile(texts[path] ?? "")
         // A line that is made from other variables stays so, as it may have the application's name in it.
         if let own: String = file.value(of: name), own == value || own.contains("$") { continue }
         texts[path] = file.setting(name, to: value)

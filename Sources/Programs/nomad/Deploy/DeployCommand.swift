@@ -230,7 +230,7 @@ struct DeployCommand {
       switch step {
       case .record(let items): isWritten = try record.write(items, client)
       case .secrets(let items): isWritten = try variable.write(items, client)
-      case .volumes: try volumes?.provide(for: job, call)
+      case .volumes: try volumes?.provide(for: plan.job, call)
       case .register(let job): reply = try register(job)
       }
       guard !isWritten else { continue }

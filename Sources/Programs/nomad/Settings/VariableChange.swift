@@ -89,7 +89,7 @@ struct VariableChange {
   }
 
   private func requireFree(_ name: String) throws {
-    guard VariableFile.isSettable(name) else {
+    guard EnvFile.isSettable(name) else {
       throw ClientError(
         text: "\(name.quoted) cannot be changed; a name has letters, digits and _, and is not HOME or COMPOSE_*")
     }
@@ -125,7 +125,7 @@ struct VariableChange {
     if let now: String = running.value(of: name) { former.insert(VariableEdit.mark(now)) }
     if let exported: String = inputs.exported.removeValue(forKey: name) { former.insert(exported) }
     for path in files {
-      let file: VariableFile = VariableFile(inputs.texts[path] ?? "")
+      let file: EnvFile = EnvFile(inputs.texts[path] ?? "")
       let text: String = file.setting(name, to: value)
       former.insert(VariableEdit.mark(file.value(of: name)))
       inputs.texts[path] = text

@@ -45,10 +45,10 @@ struct EditedCheckout {
 
   init(_ inputs: PrivateInputs, on disk: ComposeHost) {
     environment = disk.environment
-    for (name, given) in inputs.edits.sorted(by: { $0.key < $1.key }) where VariableFile.isSettable(name) {
-      var files: [String: VariableFile] = [:]
+    for (name, given) in inputs.edits.sorted(by: { $0.key < $1.key }) where EnvFile.isSettable(name) {
+      var files: [String: EnvFile] = [:]
       for path in given.files where !path.isYAML {
-        files[path] = (texts[path] ?? Self.text(at: disk.path(ofKey: path), disk)).map(VariableFile.init)
+        files[path] = (texts[path] ?? Self.text(at: disk.path(ofKey: path), disk)).map(EnvFile.init)
       }
       let exported: String? = inputs.wiring?.referenced.contains(name) == true ? environment[name] : nil
       var said: Set<String> = Set(files.values.map { VariableEdit.mark($0.value(of: name)) })

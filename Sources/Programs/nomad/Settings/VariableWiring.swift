@@ -24,7 +24,7 @@ struct VariableWiring: Equatable {
 
   /// The files whose lines give a variable its value.
   func files(of name: String, in texts: [String: String]) -> [String] {
-    let own: [String] = readers.keys.filter { VariableFile(texts[$0] ?? "").value(of: name) != nil }
+    let own: [String] = readers.keys.filter { EnvFile(texts[$0] ?? "").value(of: name) != nil }
     return Set(own + (referenced.contains(name) ? [".env"] : [])).sorted()
   }
 }

@@ -25,8 +25,8 @@ struct WiringProbe {
     wiring.referenced = referenced
     wiring.readers = texts.mapValues { _ in [] }
     if !referenced.isEmpty { wiring.readers[".env"] = [] }
-    let all: Set<String> = referenced.union(texts.values.flatMap { VariableFile($0).names })
-    let names: [String] = all.filter(VariableFile.isSettable).sorted()
+    let all: Set<String> = referenced.union(texts.values.flatMap { EnvFile($0).names })
+    let names: [String] = all.filter(EnvFile.isSettable).sorted()
     // A marked line would hide that it is made from another variable, so that one is tried alone.
     let parts: [String] = names.filter { name in
       referenced.contains(name) && texts.values.contains { $0.includes("$" + name) || $0.includes("${" + name) }
@@ -56,13 +56,13 @@ struct WiringProbe {
     for (number, name) in names.enumerated() {
       let isNew: Bool = name.hasPrefix(Self.newLine)
       let files: [String] = isNew ? [String(name.dropFirst())] : wiring.files(of: name, in: texts)
-      let former: String? = files.lazy.compactMap { VariableFile(texts[$0] ?? "").value(of: name) }.first
+      let former: String? = files.lazy.compactMap { EnvFile(texts[$0] ?? "").value(of: name) }.first
       // The former value stays in it, because the conversion looks for the names of services there.
       let mark: String = (former ?? host.environment[name] ?? "") + " probe \(number)."
       marks[mark] = name
       if wiring.referenced.contains(name) { host.environment[name] = nil }
       for path in files {
-        let file: VariableFile = VariableFile(edited[path] ?? texts[path] ?? "")
+        let file: EnvFile = EnvFile(edited[path] ?? texts[path] ?? "")
         edited[path] = file.setting(isNew ? "NOMADD_PROBE_\(number)" : name, to: mark)
       }
     }

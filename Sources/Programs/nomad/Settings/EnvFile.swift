@@ -1,7 +1,7 @@
 import Base
 
 /// Changes lines of `.env` or an `env_file`, and leaves the rest of its text as it is.
-struct VariableFile {
+struct EnvFile {
   /// An assignment, without the comment after it.
   private struct Line {
     let name: String
