@@ -60,10 +60,13 @@ enum ApplicationCopy {
         let values: Set<String> = Set(try GuardedVariable(reading: "nomad/jobs/" + name, reader).items.values)
         let shared: [String] = new.filter { values.contains($0.value) }.keys.sorted()
         guard !shared.isEmpty else { continue }
-        // Without -name, it is a copy only if it has the same repository. Two applications may well share a key.
-        let origin: ReleaseOrigin? = ReleaseOrigin(stored: try ApplicationRecord(of: name, reader).amendment.origin)
-        guard application.hasGivenName || origin?.identity.hasSameRepository(as: application.origin.identity) == true
-        else { continue }
+        // Without -name, it is a copy only if it has the other's repository or folder. Others may share a key.
+        let record: ApplicationRecord = try ApplicationRecord(of: name, reader)
+        let identity: CheckoutIdentity = application.origin.identity
+        let isRelated: Bool =
+          ReleaseOrigin(stored: record.amendment.origin)?.identity.hasSameRepository(as: identity) == true
+          || record.secretOwners.values.contains { $0.contains(identity.place) }
+        guard application.hasGivenName || isRelated else { continue }
         let text: String = "\(running.name) would get the \(shared.joined(separator: ", ")) of \(name)"
         return DeployLoss(name: lossName, text: text)
       } catch let error as ClientError where error.isPermissionDenied {
