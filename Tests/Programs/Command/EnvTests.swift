@@ -45,7 +45,7 @@ import Testing
   }
 
   private mutating func change(_ name: String, to value: String?) throws {
-    var change = try VariableChange(of: running)
+    var change = try VariableRelease(of: running)
     if let value { try change.set(name, to: value, in: nil) } else { try change.unset(name) }
     cluster.apply(DeployPlan(try change.application(), running, diff: DiffView(json: ["Type": "Edited"])), of: design)
   }

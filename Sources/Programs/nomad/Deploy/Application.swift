@@ -109,7 +109,7 @@ struct Application {
 
   // MARK: Compose
 
-  /// The running release with other variables; see `VariableChange`.
+  /// The running release with other variables; see `VariableRelease`.
   init(_ running: RunningApplication, as job: JobView, from changed: PrivateInputs, _ secrets: ApplicationSecrets) {
     self.init(paths: running.record.inputs.paths, identity: running.origin.identity, running)
     isCompose = true

@@ -69,7 +69,7 @@ enum EnvCommand {
   }
 
   private static func release(
-    _ subject: Subject, _ call: Invocation, _ apply: (inout VariableChange, String) throws -> Void
+    _ subject: Subject, _ call: Invocation, _ apply: (inout VariableRelease, String) throws -> Void
   ) -> Int32 {
     guard !subject.words.isEmpty else { return call.failWithUsage("Name at least one variable") }
     guard let client: APIClient = call.client() else { return 1 }
@@ -77,7 +77,7 @@ enum EnvCommand {
     var command: DeployCommand?
     let code: Int32 = call.attempt("Nothing was changed") {
       let running: RunningApplication = try RunningApplication.read(subject.application, withSecrets: true, client)
-      var change: VariableChange = try VariableChange(of: running)
+      var change: VariableRelease = try VariableRelease(of: running)
       for word in subject.words { try apply(&change, word) }
       command = try DeployCommand(releasing: change.application(), after: running, client, call)
       return 0

@@ -4,7 +4,7 @@ import HTTP
 
 /// The release that `nomad env` makes from the running one. It is decided without I/O, and is what a deploy would make
 /// from the changed files.
-struct VariableChange {
+struct VariableRelease {
   private let running: RunningApplication
   private var job: JobView
   private var inputs: PrivateInputs
