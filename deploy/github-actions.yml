@@ -38,6 +38,9 @@ jobs:
           eval "$(ssh-agent -s)"
           trap 'kill "$SSH_AGENT_PID"' EXIT
           printenv SSH_KEY | ssh-add -q -
-          ssh "ci@${SSH_KNOWN_HOSTS%% *}" download >"$RUNNER_TEMP/nomad"
+          for host in $(printenv SSH_KNOWN_HOSTS | cut -d ' ' -f 1); do
+            ssh -o ConnectTimeout=5 "ci@$host" download >"$RUNNER_TEMP/nomad" && break
+          done
+          test -s "$RUNNER_TEMP/nomad"
           chmod +x "$RUNNER_TEMP/nomad"
           "$RUNNER_TEMP/nomad" deploy
