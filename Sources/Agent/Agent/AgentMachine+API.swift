@@ -256,8 +256,12 @@ extension AgentMachine {
   }
 
   /// Starts an RPC on the local server or, if there is none, forwards it through the client to a known server.
-  mutating func start(_ method: RPCMethod, _ body: [UInt8], _ call: LocalCallID) {
-    guard let body: [UInt8] = divertingPush(method, body, call) else { return }
+  mutating func start(_ method: RPCMethod, _ given: [UInt8], _ call: LocalCallID) {
+    let body: [UInt8]
+    switch PushRoute(method, given, node: client?.persisted.nodeID) {
+    case .servers(let routed): body = routed
+    case .ownClient(let request): return events.append(.uploaded(call, request))
+    }
     if hasServer {
       server?.call(call, method.name, body, at: now, effects: &effects)
     } else if let id = client?.forward(

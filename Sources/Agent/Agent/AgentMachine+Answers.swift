@@ -36,8 +36,8 @@ extension AgentMachine {
         "node_id": client.persisted.nodeID,
         "known_servers": status.servers.map(\.description).joined(separator: ","),
         "num_allocations": "\(client.metrics.allocationCount)",
-        "last_heartbeat": status.lastHeartbeat.map { Self.duration(now.instant - $0) } ?? "never",
-        "heartbeat_ttl": Self.duration(status.heartbeatPeriod),
+        "last_heartbeat": status.lastHeartbeat.map { GoDuration.rounded(now.instant - $0) } ?? "never",
+        "heartbeat_ttl": GoDuration.rounded(status.heartbeatPeriod),
       ]
     }
     return result
@@ -60,7 +60,7 @@ extension AgentMachine {
     case .follower: state = "Follower"
     case .candidate, .preCandidate: state = "Candidate"
     }
-    let contact = raft.role == .leader ? "0" : raft.lastContact(at: now.instant).map(Self.duration) ?? "never"
+    let contact = raft.role == .leader ? "0" : raft.lastContact(at: now.instant).map(GoDuration.rounded) ?? "never"
     let servers = raft.configuration.servers.map {
       "{Suffrage:\($0.isVoter ? "Voter" : "Nonvoter") ID:\($0.id) Address:\($0.address)}"
     }
@@ -71,8 +71,8 @@ extension AgentMachine {
       "last_snapshot_term": "\(raft.snapshotTerm)", "latest_configuration": "[\(servers.joined(separator: " "))]",
       "latest_configuration_index": "\(raft.configurationIndex)", "last_contact": contact,
       "num_peers": "\(max(0, raft.configuration.voterCount - (raft.isVoter ? 1 : 0)))",
-      "heartbeat_timeout": Self.duration(raft.heartbeatTimeout),
-      "election_timeout": Self.duration(raft.electionTimeout),
+      "heartbeat_timeout": GoDuration.rounded(raft.heartbeatTimeout),
+      "election_timeout": GoDuration.rounded(raft.electionTimeout),
       "protocol_version": "\(server.region.configuration.raftProtocol)", "protocol_version_min": "0",
       "protocol_version_max": "3", "snapshot_version_min": "0", "snapshot_version_max": "1",
     ]
@@ -91,9 +91,11 @@ extension AgentMachine {
       "coordinate_resets": "0",
     ]
   }
+}
 
+extension GoDuration {
   /// Go's form of a duration, to a tenth of a millisecond or of a second.
-  private static func duration(_ interval: Interval) -> String {
+  fileprivate static func rounded(_ interval: Interval) -> String {
     let nanoseconds = max(0, interval.nanoseconds)
     if nanoseconds == 0 { return "0s" }
     func tenths(_ unit: Int64) -> String { "\(nanoseconds / unit).\(nanoseconds % unit * 10 / unit)" }

@@ -15,8 +15,10 @@ extension AgentShell {
           .mapError { RPCErrorMessage("\($0)") }
       }
     case .document(let url, let authorities):
-      perform(lookup) { Self.fetch(url, trusting: authorities, ["--fail", "--location", "--max-redirs", "5"]) }
-    case .exchange(let exchange): perform(lookup) { exchange.perform(Self.send) }
+      perform(lookup) {
+        LookupRequest.fetch(url, trusting: authorities, ["--fail", "--location", "--max-redirs", "5"])
+      }
+    case .exchange(let exchange): perform(lookup) { exchange.perform(LookupRequest.send) }
     case .gateways(let entries):
       writeToConsul(entries.bodies[...]) { [unowned self] in agent.lookedUp(lookup, $0, at: loop.moment) }
     }
@@ -25,8 +27,11 @@ extension AgentShell {
   private func perform(_ lookup: Lookup, _ work: @escaping @Sendable () -> Lookup.Answer) {
     loop.submitWork(in: .outside, work) { [unowned self] in agent.lookedUp(lookup, $0, at: loop.moment) }
   }
+}
 
-  private static func send(_ call: CodeExchange.Call) throws(RPCErrorMessage) -> (status: Int, body: [UInt8]) {
+/// The requests of lookups to other servers. They block.
+private enum LookupRequest {
+  static func send(_ call: CodeExchange.Call) throws(RPCErrorMessage) -> (status: Int, body: [UInt8]) {
     var secrets = CurlOptions()
     if let authorization = call.authorization { secrets.add("header", "Authorization: " + authorization) }
     if let form = call.form { secrets.add("data-raw", form) }
@@ -38,7 +43,7 @@ extension AgentShell {
   /// Fetches with `curl`, as for artifacts: it handles proxies and redirects, and the agent need not link its
   /// libraries. The URL may hold a password or a signature, and any user can read a command line, so the URL goes to
   /// standard input.
-  private static func fetch(
+  static func fetch(
     _ url: String, trusting authorities: String, _ flags: [String], secrets: CurlOptions = CurlOptions()
   ) -> Lookup.Answer {
     guard url.utf8.allSatisfy({ $0 >= 0x20 }) else {

@@ -76,7 +76,7 @@ extension RPCMachine {
     nextSequence &+= 1
     connections[slot].lastUsed = now
     armCall(index)
-    if connections[slot].waiting.isEmpty, hasStream(slot) {
+    if connections[slot].waiting.isEmpty, connections[slot].hasStream {
       transmit(index, slot, effects: &effects) { output in
         RPCRequestHeader.encode(method: name, sequence: sequence, into: &output)
         body(&output)
@@ -87,11 +87,6 @@ extension RPCMachine {
       connections[slot].waiting.append(Int32(index))
     }
     return CallID(slot: calls.name(index))
-  }
-
-  /// True if a call can be sent on the connection now.
-  private func hasStream(_ slot: Int) -> Bool {
-    connections[slot].stage == .multiplexed && (!connections[slot].idle.isEmpty || connections[slot].session.canOpen)
   }
 
   /// Sends a request on an idle stream or a new one, whose mode byte follows the SYN at once. Precondition:
@@ -130,7 +125,7 @@ extension RPCMachine {
   mutating func startWaiting(_ slot: Int, at now: Instant, effects: inout Effects) {
     guard !connections[slot].waiting.isEmpty, connections[slot].stage == .multiplexed else { return }
     var started = 0
-    while started < connections[slot].waiting.count, hasStream(slot) {
+    while started < connections[slot].waiting.count, connections[slot].hasStream {
       let call = Int(connections[slot].waiting[started])
       started += 1
       var request: [UInt8] = []
@@ -234,4 +229,9 @@ extension RPCMachine {
     else { return }
     close(slot, .ended, effects: &effects)
   }
+}
+
+extension RPCConnection {
+  /// True if a call can be sent now.
+  fileprivate var hasStream: Bool { stage == .multiplexed && (!idle.isEmpty || session.canOpen) }
 }

@@ -48,15 +48,7 @@ extension RPCMachine {
   /// Answers a request for an unknown method with Go's error text and ends the stream.
   public mutating func reject(_ request: RequestID, at now: Instant, effects: inout Effects) {
     guard let stream = find(request) else { return }
-    let name = streams[stream].nameBytes
-    let text = name.bytes.text()
-    let error: String
-    if let dot = name.lastIndex(of: UInt8(ascii: ".")) {
-      error = "rpc: can't find \(RPCMethod.hasService(name.bytes(0..<dot)) ? "method" : "service") \(text)"
-    } else {
-      error = "rpc: service/method request ill-formed: \(text)"
-    }
-    failAndFinish(request, error: error, at: now, effects: &effects)
+    failAndFinish(request, error: streams[stream].unknownMethodError, at: now, effects: &effects)
   }
 
   /// The `Service.Method` text of a request that is still waiting.
@@ -122,6 +114,16 @@ extension RPCMachine {
 extension RPCStream {
   /// The method's name, whether known or not.
   var nameBytes: [UInt8] { method == .unrecognized ? methodName : Array(method.name.utf8) }
+
+  /// Go's words for a request that it cannot dispatch.
+  var unknownMethodError: String {
+    let name: [UInt8] = nameBytes
+    let text: String = name.bytes.text()
+    guard let dot: Int = name.lastIndex(of: UInt8(ascii: ".")) else {
+      return "rpc: service/method request ill-formed: \(text)"
+    }
+    return "rpc: can't find \(RPCMethod.hasService(name.bytes(0..<dot)) ? "method" : "service") \(text)"
+  }
 
   /// Number of objects in one message: header and body, or a single streaming header.
   var valuesPerMessage: Int { phase == .request || phase == .calling ? 2 : 1 }

@@ -43,7 +43,7 @@ struct ImageHolders {
   }
 
   /// The nodes, beginning with those that are receiving the image, or have most of it. The node whose agent has got a
-  /// push from its own host is `near`. It comes first unless it would have to fetch more than the upload that it spares.
+  /// push from its own host is `near`. It comes first unless it must fetch more than the upload that it spares.
   func ranked(for image: PushedImage, near: NodeID? = nil, at now: Instant) -> [NodeID] {
     let blobs = Array(zip(image.files, image.blobs))
     let receiving: [NodeID] = uploads[image.reference] ?? []

@@ -53,7 +53,7 @@ struct JobRemoval: Sendable {
     }
     let told: ProposalAnswer = .then { server, entry, effects in
       let text: String = job.isStopped ? "was removed" : "was stopped and removed"
-      server.core.tell(TimelineEntry(text, of: key, by: author.name, at: server.core.now.wall))
+      TimelineService.tell(TimelineEntry(text, of: key, by: author.name, at: server.core.now.wall), &server.core)
       server.core.respond(reply, index: entry.index, to: caller, &effects)
     }
     core.propose(data, told, caller, &effects)

@@ -270,10 +270,10 @@ extension TimelineScan {
   }
 }
 
-extension ServerCore {
-  /// Adds what the leader has carried out to the timeline, after this turn.
-  mutating func tell(_ entry: TimelineEntry) {
-    offLoop("timeline", in: .replies) {
+extension TimelineService {
+  /// Adds what the leader has carried out, after this turn.
+  static func tell(_ entry: TimelineEntry, _ core: inout ServerCore) {
+    core.offLoop("timeline", in: .replies) {
       entry
     } then: { server, entry, effects in
       server.timeline.share([entry], &server.core, &effects)

@@ -350,7 +350,9 @@ struct VolumeDataService: Service {
     if activity.failure.isEmpty {
       effects.log.log(.info, "nomad.volumes", "finished", ["action": action, "volume_id": id, "result": activity.text])
       if case .running(let operation) = entry.stage {
-        for told in operation.plan.timelineEntries(of: entry.change, by: entry.author, core) { core.tell(told) }
+        for told in operation.plan.timelineEntries(of: entry.change, by: entry.author, core) {
+          TimelineService.tell(told, &core)
+        }
       }
     } else {
       effects.log.log(

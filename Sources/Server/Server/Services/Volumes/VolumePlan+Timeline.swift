@@ -5,7 +5,7 @@ import State
 import Workload
 
 extension VolumePlan {
-  /// What the timeline says about a restore or a move that has succeeded: an entry for each job that writes to the data.
+  /// What the timeline says about a restore or a move that has succeeded: an entry for each job that writes there.
   func timelineEntries(of change: VolumeChange, by author: String, _ core: borrowing ServerCore) -> [TimelineEntry] {
     let state: StateStore = core.replica.state
     let now: WallTime = core.now.wall

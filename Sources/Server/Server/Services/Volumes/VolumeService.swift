@@ -363,7 +363,7 @@ struct VolumeService: Service {
     if isDeletion {
       deletedIDs.append(volume.config.id)
       let text: String = "had its volume \(volume.config.name) \(volume.config.isErased ? "erased" : "deleted")"
-      core.tell(TimelineEntry(text, of: volume.historyKey, by: operation.author, at: core.now.wall))
+      TimelineService.tell(TimelineEntry(text, of: volume.historyKey, by: operation.author, at: core.now.wall), &core)
     }
     if deletedIDs.count > Self.operationsMax { deletedIDs.removeFirst() }
     operations[number]?.stage = .writing(core.region.raft.lastLogIndex)
