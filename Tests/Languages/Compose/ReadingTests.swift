@@ -53,7 +53,7 @@ import Testing
   }
 
   private static let keysWithoutShape = [
-    "services.*.ports.(option)", "services.*.volumes.(option)", "services.*.x-host",
+    "services.*.ports.(option)", "services.*.volumes.(option)", "services.*.x-host", "services.*.x-schedule",
   ]
 
   @Test func `a file that is too large is refused unread`() {

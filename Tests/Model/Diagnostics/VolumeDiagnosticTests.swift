@@ -22,7 +22,6 @@ import Wire
     scene.jobs = [try Job(JobDefinition(["ID": "shop", "TaskGroups": .array(groups)]))]
     var (web, db) = (NodeVolume(), NodeVolume())
     (web.id, db.id) = ("aaaaaaaa", "bbbbbbbb")
-    try scene.node("alive")
     try scene.node("dead") { ($0.hostVolumes, $0.status) = (Encoded(["web": web, "db": db]), Node.down) }
     scene.evaluation(.blocked) { $0.failedGroups = ["web": PlacementMetric(), "db": PlacementMetric()] }
     var backups = VolumeBackupObservations()
@@ -36,7 +35,7 @@ import Wire
     let found = overview.diagnostics.filter { $0.kind != .nodeDown }
     #expect(found.count == (isRouted ? 1 : 4))
     #expect((found.first?.summary == "shop.example.com is down.") == isRouted)
-    #expect(found.contains { $0.actions.first?.command.contains("volume restore -node alive ") == true } == isRouted)
+    #expect(found.contains { $0.actions.first?.command.contains("volume restore -node pi1 ") == true } == isRouted)
   }
 
   /// A group has run on a lost node with the volume `first`, and now runs on a node whose volume has this ID.

@@ -123,7 +123,9 @@ import Workload
     ledger.addNodes(of: server.state, to: &nodes)
     let found = nodes.healthReport(cluster, backups: []).diagnostics.map(\.labels) + ledger.jobs.flatMap(\.problems)
     #expect(found.map { "\($0)" }.sorted() == expected.diagnostics.map { "\($0.labels)" }.sorted())
-    let told = HealthScan(server.machine.core)?.diagnostics().filter { !$0.jobID.isEmpty || !$0.nodeID.isEmpty }
+    var core = server.machine.core
+    core.advance(to: server.now)
+    let told = HealthScan(core)?.diagnostics().filter { !$0.jobID.isEmpty || !$0.nodeID.isEmpty }
     #expect(told == expected.diagnostics.filter { !$0.jobID.isEmpty || !$0.nodeID.isEmpty })
     #expect(ledger.jobs.compactMap(\.runs).map { "\($0)" } == expected.runs.map { "\($0)" })
     return expected.diagnostics.filter { !$0.jobID.isEmpty || !$0.nodeID.isEmpty || $0.kind == .noNodes }.map(\.kind)

@@ -82,7 +82,14 @@ public final class CatalogScenario: Scenario {
   /// The node registers again after its purge, but its former identity is worthless.
   private func demandRevocation() {
     let follower: VirtualDiscovery = followers[0]
+    // A node's secret would be valid again, so the subscription must begin with a signed identity.
+    let isSigned: Bool = simulation.demand("the node has an identity", within: .minutes(3), step: .seconds(1)) {
+      clients[0].client?.ownToken.contains(".") == true ? nil : "it has only its secret"
+    }
     follower.fixedToken = clients[0].client?.ownToken
+    simulation.restart(clients[0], within: .seconds(1))
+    simulation.run(until: simulation.now + .seconds(5))
+    guard isSigned, simulation.demandOfState("each copy equals the state", within: .seconds(60), defect) else { return }
     simulation.demandSuccess("PUT", "/v1/node/\(clients[0].nodeID)/purge")
     simulation.run(until: simulation.now + .seconds(3))
     let revision: UInt64 = follower.machine.revision
