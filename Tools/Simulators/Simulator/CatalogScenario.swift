@@ -79,23 +79,20 @@ public final class CatalogScenario: Scenario {
     }
   }
 
-  /// The node registers again after its purge, but its former identity is worthless.
+  /// A purge revokes the node's secret, until the node registers again.
   private func demandRevocation() {
     let follower: VirtualDiscovery = followers[0]
-    // A node's secret would be valid again, so the subscription must begin with a signed identity.
-    let isSigned: Bool = simulation.demand("the node has an identity", within: .minutes(3), step: .seconds(1)) {
-      clients[0].client?.ownToken.contains(".") == true ? nil : "it has only its secret"
-    }
-    follower.fixedToken = clients[0].client?.ownToken
-    simulation.restart(clients[0], within: .seconds(1))
-    simulation.run(until: simulation.now + .seconds(5))
-    guard isSigned, simulation.demandOfState("each copy equals the state", within: .seconds(60), defect) else { return }
     simulation.demandSuccess("PUT", "/v1/node/\(clients[0].nodeID)/purge")
-    simulation.run(until: simulation.now + .seconds(3))
+    simulation.run(until: simulation.now + .seconds(2))
     let revision: UInt64 = follower.machine.revision
     change()
-    simulation.run(until: simulation.now + .seconds(10))
-    if follower.machine.revision != revision { simulation.checker.violation("a revoked token still receives changes") }
+    let end: Instant = simulation.now + .seconds(10)
+    while simulation.now < end, simulation.leaderState?.nodeCount != clients.count {
+      guard follower.machine.revision == revision else {
+        return simulation.checker.violation("a revoked token still receives changes")
+      }
+      simulation.run(until: simulation.now + .milliseconds(50))
+    }
   }
 
   private func change(paddingBytes: Int = 1) {

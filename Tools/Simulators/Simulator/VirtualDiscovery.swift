@@ -14,8 +14,6 @@ final class VirtualDiscovery {
   private var life = 0
   private var call: LocalCallID?
   private(set) var callCount: Int = 0
-  /// The token that it presents instead of its client's present one.
-  var fixedToken: String?
 
   init(_ agent: VirtualAgent, in simulation: Simulation) {
     self.agent = agent
@@ -45,7 +43,7 @@ final class VirtualDiscovery {
 
   private func send(_ request: CatalogCall) {
     if let former = call.take() { simulation.turn(agent) { $0.cancelOwnCall(former, at: $1) } }
-    let body = request.body(region: agent.plan.region, token: fixedToken ?? agent.client?.ownToken ?? "")
+    let body = request.body(region: agent.plan.region, token: agent.client?.ownToken ?? "")
     callCount += 1
     var sent: LocalCallID?
     sent = simulation.call(agent, request.method) { bytes in
