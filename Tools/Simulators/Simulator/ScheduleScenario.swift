@@ -120,7 +120,7 @@ public final class ScheduleScenario: Scenario, TaskObserver {
   private func readOverviews() {
     for (server, request) in exchange(&overviews, with: []) {
       let body: [UInt8] = server.responses.removeValue(forKey: request)?.body ?? []
-      let diagnostics: [JSONValue] = (try? JSONValue(parsing: body))?["Diagnostics"]?.array ?? []
+      let diagnostics: [JSONValue] = (try? JSONValue(parsing: body))?["Verdicts"]?.array ?? []
       if diagnostics.contains(where: { $0["Group"]?.string == Self.group }) { reported.insert(minute) }
     }
     if let leader: VirtualAgent = simulation.agreedLeader(of: "global"),

@@ -35,6 +35,8 @@ struct AllocationTable: Sendable {
   /// not reported, or a power cut could make the task run again after something has relied on its end.
   /// `needsSync` means that a sync has yet to be requested, and `pending` counts those in flight.
   private var recordSyncs: [AllocationID: (needsSync: Bool, pending: Int)] = [:]
+  /// The steps that wait for such a sync, because they start a scheduled run, which no power cut may make start again.
+  private var heldSteps: [AllocationID: [TaskDirective]] = [:]
 
   /// Garbage-collected allocations, with their index at the time. Their logs can still be read.
   var collected: [AllocationID: (index: UInt64, namespace: String)] = [:]
@@ -277,6 +279,7 @@ struct AllocationTable: Sendable {
     }
     // The value is moved out of the dictionary to avoid copy-on-write.
     machines[id] = nil
+    outputs += (heldSteps.removeValue(forKey: id) ?? []).map { .task($0) }
     var directives: [TaskDirective] = []
     let hadEnded = machine.hasEnded
     if machine.recovery == .adopting { machine.recover(context(of: machine), at: now, into: &directives) }
@@ -309,6 +312,10 @@ struct AllocationTable: Sendable {
       // Move the data before storing the record that says it has moved. Moving it twice does no harm.
       while case .moveData? = directives.first { outputs.append(.task(directives.removeFirst())) }
       outputs.append(.store(id, machine.encoded()))
+    }
+    if machine.job.scheduledGroup != nil, directives.contains(where: { if case .start = $0 { true } else { false } }) {
+      heldSteps[id] = exchange(&directives, with: [.hook(TaskID(allocation: id, task: ""), .synchronise)])
+      recordSyncs[id] = (false, 1)
     }
     outputs += directives.map { .task($0) }
     machines[id] = machine
