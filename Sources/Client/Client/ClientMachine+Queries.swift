@@ -3,9 +3,13 @@ import Workload
 
 /// What the I/O layer needs to know about the allocations.
 extension ClientMachine {
-  /// The newest version of each job that has an allocation here which has not ended.
+  /// The newest version of each job that has an allocation here which has not ended. A run stands for its parent.
   public var jobs: [JobKey: Job] {
-    Dictionary(core.allocations.machines.values.lazy.filter { !$0.hasEnded }.map { ($0.job.key, $0.job) }) {
+    let live: [Job] = core.allocations.machines.values.filter { !$0.hasEnded }.map(\.job)
+    func key(of job: Job) -> JobKey {
+      job.scheduledGroup == nil ? job.key : JobKey(namespace: job.key.namespace, id: job.parentID)
+    }
+    return Dictionary(live.map { (key(of: $0), $0) }) {
       $0.modifyIndex < $1.modifyIndex ? $1 : $0
     }
   }

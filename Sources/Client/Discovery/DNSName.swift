@@ -109,7 +109,8 @@ public enum SearchDomain {
 
   /// The names of a job's services in lower case, with the variables replaced that the job itself determines.
   public static func serviceNames(of job: JobDefinition) -> Set<String> {
-    Set(job.declaredServices.map(\.name))
+    let ofParent: String = job[json: \.meta][GroupSchedule.servicesKey]?.string ?? ""
+    return Set(job.declaredServices.map(\.name) + ofParent.split(separator: " ").map(String.init))
   }
 
   /// Returns the DNS label of a namespace. DNS ignores case and limits a label to 63 bytes, so a name that is longer or

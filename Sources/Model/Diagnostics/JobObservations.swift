@@ -426,6 +426,7 @@ final class JobObservations {
     if let deployment, !deployment.status.isFinal { return .deploying }
     if row.starting > 0 { return .starting }
     if row.running > 0 { return deployment?.status == .failed && !hasRecovered ? .degraded : .running }
+    if job.details?.schedules.isEmpty == false, row.wanted == 0 { return .waiting }
     if job.type.runsToCompletion, row.complete > 0 || (lastCompleted != nil && nextAttempt == nil) { return .complete }
     if row.wanted == 0, row.complete > 0 { return .complete }
     return row.wanted == 0 && lastCompleted != nil && !job.type.runsEverywhere ? .stopped : .starting

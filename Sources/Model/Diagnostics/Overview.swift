@@ -107,7 +107,7 @@ extension Overview {
       case degraded
       /// No instance runs, though some should.
       case failing
-      /// A periodic or parameterized job between its runs.
+      /// A job that has nothing but its runs, between them.
       case waiting
     }
 

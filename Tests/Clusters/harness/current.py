@@ -125,9 +125,10 @@ class Guest(Host):
         sandbox.shell(f"""mkfs.ext4 -q -d {system} {folder}/disk {gigabytes}G
             ip tuntap add {self.label} mode tap && ip link set {self.label} up master switch""")
         # Debian's kernel for clouds needs no initial RAM disk for NVMe.
+        # With a thread for each processor, the emulated kernel does not always get through its boot.
         self.words = [
-            "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Nehalem,+rdrand", "-smp", "2", "-m", str(megabytes),
-            "-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio",
+            "qemu-system-x86_64", "-accel", "tcg,thread=single", "-cpu", "Nehalem,+rdrand", "-smp", "2",
+            "-m", str(megabytes), "-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio",
             "-kernel", next(lower.glob("boot/vmlinuz-*")), "-append",
             "root=/dev/nvme0n1 rw init=/lib/systemd/systemd systemd.unit=guest.service "
             "console=ttyS0 quiet mitigations=off no_timer_check",

@@ -61,6 +61,11 @@ import Testing
     #expect(entries.map(\.count) == [1, 150] && entries[1].place == "2 hosts" && entries[1].until == 149 * Self.minute)
   }
 
+  @Test func `a failure ends a series of successful runs`() {
+    let all = [entry(.run, "a", 110), entry(.run, "b", 111), entry(.crash, "c", 112), entry(.run, "d", 113)]
+    #expect(timeline(all).entries.map { "\($0.key) \($0.count)" } == ["d 1", "c 1", "a 2"])
+  }
+
   @Test func `a move belongs to the reboot in whose turn it has happened`() {
     var (first, second, move) = (entry(.node, "a", 110, 111), entry(.node, "b", 112, 114), entry(.move, "m", 113))
     (first.rebootPart, first.nodeID, second.rebootPart, second.nodeID) = (.whole, "pi1", .whole, "pi2")

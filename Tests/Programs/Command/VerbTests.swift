@@ -133,6 +133,8 @@ import Testing
     ("redeploy", "deploy"), ("addons:create x", "deploy"), ("scheduler", "deploy"), ("cron", "deploy"),
     ("pg:backups", "volume backup status"), ("pg:backups:capture", "volume backup now"), ("pg:psql", "exec db psql"),
     ("apps:destroy blog", "remove blog"), ("env push", "deploy"), ("env shop set A=b", "env set shop A=b"),
+    ("config -a blog", "env blog"), ("run -a blog -- echo hi", "exec -new blog -- echo hi"),
+    ("env get A -a blog", "env -reveal blog"), ("run bash -a blog", "exec -new blog bash"),
   ]
 
   @Test(arguments: herokuLines) func `the words of Heroku and Kamal get our line`(line: String, ours: String) {
@@ -144,6 +146,7 @@ import Testing
     check("rollback v1", .asks("/v1/job/shop/revert", #""JobVersion":1"#))
     check("logs --tail -a blog", .asks("per_page=10", "job=blog"))
     #expect(agent.errors.contains("nomad logs -f blog"))
+    check("apps:destroy blog --confirm blog", .answers(#""nomad remove blog""#))
   }
 
   @Test(arguments: firstGuesses + otherGuesses)

@@ -137,14 +137,7 @@ public final class TaskDNS {
       guard let listen, let address = try listen(network) else { return nil }
       if let network { openFirewall(to: network) }
       let host = HostResolver.read(HostResolver.path)
-      var job = JobKey(namespace: task.labels["namespace"] ?? "", id: task.labels["job_id"] ?? "")
-      // The run of a schedule calls the other services of its job by their names.
-      if let parent: String = task.labels["parent_job_id"],
-        job.id.hasPrefix(GroupSchedule.runPrefix(job: parent, group: task.labels["task_group_name"] ?? ""))
-      {
-        job.id = parent
-      }
-      let text = (host ?? ResolverSettings()).taskFile(nameServer: address, job: job)
+      let text = (host ?? ResolverSettings()).taskFile(nameServer: address, job: task.namingJob)
       return TaskSpecification.File(path: TaskSpecification.resolverPath, bytes: Array(text.utf8))
     } catch {
       warn(Self.warning(error.text))

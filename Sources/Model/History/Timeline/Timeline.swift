@@ -154,12 +154,16 @@ public struct Timeline: Record, Hashable, Sendable {
   private static func folding(_ all: [TimelineEntry]) -> [TimelineEntry] {
     var folded: [TimelineEntry] = []
     var latest: [[String]: (position: Int, places: Set<String>)] = [:]
+    // A failure ends a series of successful runs, so that the latest entry tells how the latest run went.
+    var successes: [[String]: [String]] = [:]
     for entry in all {
       guard entry.kind.isCounted else {
         folded.append(entry)
         continue
       }
       let likeness = [entry.share, entry.subject, entry.text, entry.detail, entry.version.map { "\($0)" } ?? ""]
+      if entry.kind == .run { successes[[entry.scope, entry.subject]] = likeness }
+      if entry.kind == .crash, let ended: [String] = successes[[entry.scope, entry.subject]] { latest[ended] = nil }
       guard var series = latest[likeness], entry.at - folded[series.position].until <= foldMax else {
         latest[likeness] = (folded.count, [entry.place])
         folded.append(entry)

@@ -8,6 +8,9 @@ import Wire
 public struct GroupSchedule: Hashable, Sendable {
   /// The key in the group's `meta`. Its value is a cron expression, perhaps followed by a time zone.
   public static let key: String = "nomadd_schedule"
+  /// The key in a run's `meta` for the service names of its whole job, with spaces between them. A run must not take
+  /// another job's `db` while its own is down.
+  public static let servicesKey: String = "nomadd_services"
   /// What a value has to look like.
   public static let form: String =
     "five fields of cron, and perhaps a time zone, as in \"0 3 * * *\" or \"0 3 * * * Europe/Berlin\""

@@ -157,6 +157,9 @@ extension TaskGroupView {
   /// The task that has the group's name, as the container of a Compose service has.
   var service: TaskView? { tasks.first { $0.name == name } }
 
+  /// See `GroupSchedule`.
+  var schedule: String? { json["Meta"]?[GroupSchedule.key]?.string }
+
   /// A `KeptPath` with the name of its host volume, and whether it holds sent files or a tree of sources.
   typealias Kept = (path: String, volume: String, isSent: Bool, isTree: Bool)
 

@@ -47,21 +47,24 @@ struct Dispatcher {
   private func adviceOnNamesake(_ arguments: [String], code: Int32) -> String? {
     if arguments.first == "init" { return "This is 'nomad job init'. To set up a server, run: nomadd init --client" }
     guard code != 0 else { return nil }
-    let names = arguments.dropFirst().filter { !$0.hasPrefix("-") }
+    let parts: Spellings.Parts = Spellings.heroku.parts(of: Array(arguments.dropFirst()), [])
+    let names: [String] = parts.arguments.filter { !$0.hasPrefix("-") }
+    let application: String = parts.files.first.map { " " + $0.shellQuoted } ?? ""
     switch (arguments.first, names.first) {
     case ("start", nil): return "To start the application of this folder, run: nomad deploy"
     case ("start", let name?): return "To start a service, run: nomad scale \((name + "=1").shellQuoted)"
     case ("cp", _): return "To copy a file out of a service, run: nomad exec -t=false SERVICE cat PATH >FILE"
     case ("config", nil):
-      return "To list variables, run: nomad env. To check a Compose file, run: nomad deploy -dry-run"
+      return "To list variables, run: nomad env\(application). To check a Compose file, run: nomad deploy -dry-run"
     case ("config", "set"), ("config", "unset"), ("config", "get"):
       return foreignMeaning(of: arguments).map { "For an application's variables, run: " + $0 }
+    case ("env", "get"), ("env", "list"): return "To see the values, run: nomad env -reveal" + application
     case ("env", "push"): return "To release the folder's .env, run: nomad deploy"
     case ("deploy", let name?) where arguments[1] == name && !system.exists(name) && !name.contains(/[.\/]/):
       return "The arguments are files. To release the whole application of this folder, run: nomad deploy"
     default: break
     }
-    let isForHeroku = names.first.map { !system.exists($0) && !$0.contains("/") } == true
+    let isForHeroku = !application.isEmpty || names.first.map { !system.exists($0) && !$0.contains("/") } == true
     let isForCompose = arguments.contains("--rm") || isForHeroku || names.count > 1 && !arguments[1].hasPrefix("-")
     guard arguments.first == "run", isForCompose, names.first?.contains(".") == false else { return nil }
     return foreignMeaning(of: arguments).map { "To run a command in a fresh copy of a service: " + $0 }

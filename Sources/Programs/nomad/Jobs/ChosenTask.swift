@@ -30,6 +30,9 @@ struct ChosenTask {
       guard groups.count == 1, let group = groups.first else {
         throw ClientError(text: "name one of these services: " + groups.map(\.name).joined(separator: ", "))
       }
+      guard group.schedule == nil || group.count != 0 else {
+        throw ClientError(text: "\(group.name) runs only on its schedule, or with: nomad restart \(id) \(group.name)")
+      }
       guard let found = task.isEmpty ? group.tasks.onlyMain : group.tasks.first(where: { $0.name == task }) else {
         throw ClientError(text: "name one of these with -task: " + group.tasks.map(\.name).joined(separator: ", "))
       }

@@ -30,7 +30,7 @@ private func version(_ allocation: AllocationView) -> Int64 {
 }
 
 func jobTable(_ jobs: [JobView], withNamespace: Bool, isSorted: Bool = true, overview: OverviewView? = nil) -> String {
-  let troubled = (overview?.jobs ?? []).filter { ["degraded", "failing"].contains($0.state) }
+  let troubled = (overview?.jobs ?? []).filter { ["degraded", "failing", "waiting"].contains($0.state) }
   let troubles = Dictionary(troubled.map { ($0.key, $0.state) }) { first, _ in first }
   let jobs = isSorted ? jobs.sorted { $0.id < $1.id } : jobs
   return table(
@@ -51,6 +51,8 @@ private func jobType(_ job: JobView) -> String {
 
 /// Nomad's word for the job's status, and in brackets what that word would hide.
 func jobStatus(_ job: JobView, trouble: String? = nil) -> String {
+  // Nomad calls an application dead that has only scheduled services, and a periodic job running.
+  if trouble == "waiting" { return job.status == "dead" && !job.stop ? "waiting" : jobStatus(job) }
   let remark = job.stop ? "stopped" : isFailedRun(job) ? "failed" : trouble
   return job.status + (remark.map { " (\($0))" } ?? "")
 }

@@ -48,8 +48,7 @@ struct ApplicationVerb {
       essentials: essentials, options: own + nomads, forwardsArguments: forInstance?.forwardsArguments ?? false
     ) { call in run(call) }
     command.spellings = spellings
-    // Heroku names the application with an option.
-    command.spellings?.beforeArguments.formUnion(["a", "app"])
+    command.spellings?.beforeArguments.formUnion(Spellings.heroku.beforeArguments)
     command.takesApplication = true
     return command
   }

@@ -12,6 +12,9 @@ struct Spellings {
   /// Whether options may follow arguments.
   var mixesOptions = true
 
+  /// Heroku names the application with an option.
+  static let heroku: Spellings = Spellings(beforeArguments: ["a", "app"])
+
   /// The parts of a command line, in our spelling.
   struct Parts {
     /// Each with its value.
@@ -128,10 +131,19 @@ enum ForeignCommand {
     guard let word = takeCommand(from: &rest) ?? (typed == ["compose"] ? "up" : nil) else { return nil }
     var line = meanings.first { $0.key.contains(word) }?.value ?? [word]
     if word == "down", rest.contains(where: ["-v", "--volumes"].contains) { line = ["remove"] }
+    if let index: Int = rest.firstIndex(of: "--confirm") { rest = rest[..<index] + rest[index...].dropFirst(2) }
+    // Heroku's option may follow the command that is to run, unless `--` precedes that.
+    if word == "run", !rest.contains("--"), rest.count > 2, ["-a", "--app"].contains(rest[rest.endIndex - 2]) {
+      rest = rest.suffix(2) + rest.dropLast(2)
+    }
+    // Heroku and Kamal take a whole command as one word.
+    if line.first == "exec", let last: String = rest.last, last.contains(" "), !rest.contains("-c") {
+      rest = rest.dropLast() + ["sh", "-c", last]
+    }
     guard let command = dispatcher.command(for: line) else { return nil }
     guard let spellings = command.spellings else {
       guard line != [word] || typed.first?.contains(":") == true else { return nil }
-      let named: String? = Spellings(beforeArguments: ["a", "app"]).parts(of: Array(rest), []).files.first
+      let named: String? = Spellings.heroku.parts(of: Array(rest), []).files.first
       return line + (command.commandLine.usage.hasSuffix("<job>") ? [named ?? folder() ?? "APPLICATION"] : [])
     }
     let options = command.commandLine.options
@@ -140,7 +152,7 @@ enum ForeignCommand {
       options.contains { $0.name == words[0].drop { $0 == "-" }.prefix { $0 != "=" } }
     }.flatMap { $0 }
     if line.contains("-reveal") { return line + parts.files }
-    if word == "domains:add" { return line + [parts.arguments.first ?? "NAME"] }
+    if word == "domains:add" { return line + [parts.arguments.first ?? "NAME", "-host", "PRESENT_NAME"] }
     // A release is always of the whole application.
     guard command.takesApplication else { return line + parts.files }
     let project = leading.firstIndex(where: ["-p", "--project-name"].contains).map { leading[$0 + 1] }

@@ -56,6 +56,20 @@ def a_run_has_the_release_with_its_secrets_volumes_and_names(host):
     expect_in(host.run("nomad logs shop"), "a page 14")
     eventually(lambda: expect_in(host.run("nomad history shop nightly"), "shop.nightly finished"))
     expect_in(host.run("nomad scale shop nightly=1", 1), "count must be 0")
+    expect_in(host.run("nomad status shop"), f"scheduled: {NEVER}")
+    expect_in(host.run("nomad exec -new shop nightly true", 1), "nomad restart shop nightly")
+
+
+@STEPS.add
+def a_run_never_gets_the_service_of_another_application(host):
+    host.run("cd shop; nomad deploy -name other -lose secrecy")
+    deploy(host, "a", rest="ping -c1 -W1 web 2>&1 | head -1 >>/data/runs")
+    host.run("nomad scale shop web=0")
+    eventually(lambda: expect_in(host.run("nomad status shop"), "stopped"))
+    host.run("nomad restart shop nightly")
+    deploy(host, "a")
+    expect(runs(host)[-2:], ["a  14", "ping: bad address 'web'"])
+    host.run("nomad remove -yes other")
 
 
 @STEPS.add

@@ -72,6 +72,7 @@ function deploymentView(job, deployment, verdicts) {
 function groupTable(job) {
   const total = (group, name) => sum(group.Tasks, task => task.Resources?.[name] ?? 0);
   const image = group => String(group.Tasks.find(task => task.Name === group.Name)?.Config?.image ?? '');
+  const schedule = group => group.Meta?.nomadd_schedule;
   const scales = !job.Stop && !job.ParentID && !isParent(job) && ['service', 'batch'].includes(job.Type);
   return table('Groups', job.TaskGroups, [
     {title: isCompose(job) ? 'Service' : 'Group', cell: group => h('strong', group.Name)},
@@ -79,8 +80,10 @@ function groupTable(job) {
       task => h('span.task', task.Name, h('small', String(task.Config?.image ?? task.Driver))))},
     {title: 'CPU each', class: 'number', cell: group => megahertz(total(group, 'CPU'))},
     {title: 'Memory each', class: 'number', cell: group => megabytes(total(group, 'MemoryMB'))},
-    {title: 'Instances', class: 'number', cell: group => job.Type.startsWith('sys') ? 'every host' : number(group.Count)},
-    scales && {title: '', class: 'end', cell: group => actionButton(actions.scaleGroup(job, group))},
+    {title: 'Instances', class: 'number', cell: group => job.Type.startsWith('sys') ? 'every host'
+      : schedule(group) ? ['at ', h('code', schedule(group))] : number(group.Count)},
+    scales && {title: '', class: 'end', cell: group =>
+      actionButton(schedule(group) ? actions.runNow(job, group.Name) : actions.scaleGroup(job, group))},
   ], {key: group => group.Name});
 }
 

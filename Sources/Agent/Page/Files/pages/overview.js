@@ -41,7 +41,8 @@ const readiness = ({Cluster, Totals}) => Cluster.State === 'ready'
 export function overview() {
   const {Cluster, Backups, Totals, Verdicts, Jobs, Nodes, Notes, Limits, Index} = state.overview;
   const isReady = Cluster.State === 'ready', readsNodes = has({node: 'read'});
-  const backedUpAt = Math.max(0, ...Backups.map(backup => backup.At)), volumes = state.overview.VolumeBackups;
+  const volumes = state.overview.VolumeBackups;
+  const backedUpAt = Math.max(volumes?.StateAt ?? 0, ...Backups.map(backup => backup.At));
   const {rows, more} = usersFirst(inNamespace(Jobs), isQuietJob, 'job');
   const folded = Jobs.filter(job => isQuietJob(job) && !rows.includes(job)).map(job => job.Key);
   return [

@@ -60,7 +60,8 @@ export function enableButton(all) {
 /** The other volumes of the volume's job on its node; with a snapshot, only those that were saved at its instant. */
 function companions(volume, snapshot) {
   const {Sets, Volumes} = backups() ?? {};
-  return (Sets ? Volumes : []).filter(each => !snapshot || restorable(backups(), each.Volume).some(own => own.Time === snapshot.Time))
+  return (Sets ? Volumes : [])
+    .filter(each => !snapshot || restorable(backups(), each.Volume).some(own => own.Time === snapshot.Time))
     .map(each => each.Volume)
     .filter(({ID, PluginID}) => ID !== volume.ID && Sets[ID] === Sets[volume.ID] && PluginID === 'mkdir');
 }

@@ -1,7 +1,7 @@
 // Renders diagnostics (`Verdicts` in the API) with their buttons. The agent writes the text, as for `nomad status`.
 import {h} from '../core/dom.js';
 import {now, plural, relative} from '../core/format.js';
-import {nodeRow} from '../core/live.js';
+import {jobRow, nodeRow} from '../core/live.js';
 import {allocationLink, jobLink, link, nodeLink, volumeLink} from '../core/router.js';
 import {lack} from '../core/session.js';
 import {change, keep} from '../core/store.js';
@@ -29,7 +29,7 @@ function target(verdict, {Kind, Version}) {
     case 'diff': return jobLink(job, 'versions', {version: Version});
     case 'restart': return actions.restartAllocation({Namespace, ID: AllocationID, Name: `this instance of ${JobID}`});
     case 'reschedule': return actions.rescheduleJob(job);
-    case 'run-now': return actions.runNow(job, verdict.Group);
+    case 'run-now': return actions.runNow(job, jobRow(job)?.IsPeriodic ? '' : verdict.Group);
     case 'stop-run': return actions.stopJob({Namespace, ID: verdict.ChildID});
     case 'revert': return actions.revertJob(job, Version);
     case 'promote': return actions.promoteDeployment(deployment);

@@ -158,11 +158,19 @@ extension TaskID {
 extension TaskSpecification {
   private var networkMode: String { (try? config["network_mode"]?.text("network_mode")) ?? "" }
 
+  /// The job whose services the task's short names mean. For the run of a schedule, that is the parent.
+  var namingJob: JobKey {
+    let id: String = labels["job_id"] ?? ""
+    let parent: String = labels["parent_job_id"] ?? ""
+    let isRun: Bool = id.hasPrefix(GroupSchedule.runPrefix(job: parent, group: labels["task_group_name"] ?? ""))
+    return JobKey(namespace: labels["namespace"] ?? "", id: isRun && !parent.isEmpty ? parent : id)
+  }
+
   /// The address is empty unless the task is in the network of its group.
   var identity: TaskLeases.Identity {
     var identity = TaskLeases.Identity()
     identity.address = needsPrivateAddress || usesHostNetwork ? "" : network?.address ?? ""
-    identity.job = JobKey(namespace: labels["namespace"] ?? "", id: labels["job_id"] ?? "")
+    identity.job = namingJob
     identity.owner = identity.job
     if let parent = labels["parent_job_id"], !parent.isEmpty { identity.owner.id = parent }
     identity.runsOnce = runsOnce

@@ -122,7 +122,8 @@ struct ImageCatalog {
     job.changeEach(\.groups) { group in
       group.changeEach(\.tasks) { task in task.pin(catalog.image(for: task, in: namespace, warnings: &warnings)) }
     }
-    return warnings
+    // The command records the builds of a Compose application, whose author has no `meta` to edit.
+    return job.isCompose ? [] : warnings
   }
 
   private func image(for task: JobTask, in namespace: String, warnings: inout [String]) -> PushedImage? {

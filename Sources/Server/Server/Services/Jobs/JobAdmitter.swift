@@ -243,7 +243,11 @@ struct JobAdmitter: Sendable {
   mutating func child(of parent: Job, group: String? = nil, at time: WallTime) throws(JobRejection) -> JobDraft {
     let stored: StoredJob = StoredJob(parent.definition)
     guard let group else { return try draft(stored.launched(at: time.unixSeconds, now: now)) }
-    return try draft(stored.run(of: group, at: time.unixSeconds, now: now))
+    var run: JobDefinition = stored.run(of: group, at: time.unixSeconds, now: now)
+    var meta: JSONObject = run[json: \.meta].object ?? JSONObject()
+    meta[GroupSchedule.servicesKey] = .string(parent.definition.declaredServices.map(\.name).joined(separator: " "))
+    run[json: \.meta] = .object(meta.sorted)
+    return try draft(run)
   }
 
   // MARK: Steps
