@@ -251,7 +251,7 @@ def logs(server, name="chat", change=str):
     expect(words(), [f"word{number}" for number in range(1, 6)])
     expect(words(f"-since={middle}"), ["word4", "word5"])
     expect(words("-since=1h", "-stderr"), ["word2", "word4"])
-    expect_in(server.run(command, ["job", "logs", "-task=none", name], status=1), "no such task")
+    expect_in(server.run(command, ["job", "logs", "-task=none", name], status=1), "no task")
     follower, followed = lines("-f", "-stderr", f"-since={middle}")
     expect_in(next(followed), "Z app[", "main stderr | word4")
     say(6)

@@ -56,7 +56,7 @@ class Shop:
         self.witness = Host("host3")
         self.load_images([
             Image("shop:1").add_text("/www/cgi-bin/order", ORDER).add_text("/www/cgi-bin/orders", ORDERS),
-            Image(acme.TRAEFIK_IMAGE).add_program(options.traefik), Image(acme.LEGO_IMAGE).add_program("/usr/bin/lego"),
+            *acme.images(options.traefik),
         ])
         first, second = self.hosts
         token = printed_tokens(first.run("nomadd init --bootstrap-expect 3 --client"))["s"]
@@ -91,7 +91,7 @@ class Shop:
 @marks.root
 @marks.manual
 @marks.alone
-@marks.peers("current_host", "qemu", "traefik")
+@marks.peers("current_host", "qemu", "traefik", "lego")
 @marks.lasts(20)
 def test_mirror_on_debians_kernel(package, options):
     shop = Shop(options)
