@@ -24,7 +24,8 @@ extension Diagnostic {
     remedy =
       mirror.trouble.isEmpty
       ? "Leave \(primary) running until that is complete. '\(command)' follows it."
-      : "Mend that. After ten minutes, another host gets the second copy, and '\(command) HOST' does so now."
+      : "Mend that. If \(primary) runs, another host gets the second copy after ten minutes, or at once with "
+        + "'\(command) HOST'. If \(primary) is lost, only a backup has the data."
   }
 
   /// Reports a mirrored application whose services could not start on `second`, and why.

@@ -125,13 +125,12 @@ class Guest(Host):
         sandbox.shell(f"""mkfs.ext4 -q -d {system} {folder}/disk {gigabytes}G
             ip tuntap add {self.label} mode tap && ip link set {self.label} up master switch""")
         # Debian's kernel for clouds needs no initial RAM disk for NVMe.
-        # With a thread for each processor, the emulated kernel does not always get through its boot.
         self.words = [
-            "qemu-system-x86_64", "-accel", "tcg,thread=single", "-cpu", "Nehalem,+rdrand", "-smp", "2",
-            "-m", str(megabytes), "-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio",
+            "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Nehalem,+rdrand", "-smp", "2", "-m", str(megabytes),
+            "-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio",
             "-kernel", next(lower.glob("boot/vmlinuz-*")), "-append",
             "root=/dev/nvme0n1 rw init=/lib/systemd/systemd systemd.unit=guest.service "
-            "console=ttyS0 quiet mitigations=off no_timer_check",
+            "console=ttyS0 quiet mitigations=off no_timer_check panic=-1",
             "-drive", f"file={folder}/disk,format=raw,if=none,id=disk,cache=unsafe",
             "-device", "nvme,drive=disk,serial=1",
             "-nic", f"tap,ifname={self.label},script=no,downscript=no,model=virtio-net-pci,"
@@ -142,8 +141,14 @@ class Guest(Host):
 
     def power_on(self):
         """Returns when the machine has booted. Neither Docker nor the agent starts by itself."""
-        self.holder = subprocess.Popen(self.words, stdin=subprocess.DEVNULL, **sandbox.log(self.label))
-        eventually(lambda: self.run("true"), 600, 1)
+        def boot():
+            # An emulated kernel does not always get through its boot.
+            if self.holder is None or self.holder.poll() is not None:
+                self.holder = subprocess.Popen(self.words, stdin=subprocess.DEVNULL, **sandbox.log(self.label))
+            self.run("true")
+
+        self.holder = None
+        eventually(boot, 600, 1)
 
     def power_off(self):
         """The disk keeps only what the kernel had written."""

@@ -122,6 +122,14 @@ import Workload
     #expect(read(problems, job: "api") == [interruption + " | anna", "lasting", "elsewhere", interruption])
   }
 
+  @Test mutating func `a takeover belongs to its application`() {
+    var (node, event) = (scene.nodes[0], NodeEvent("took over", subsystem: NodeEvent.mirror, at: Scene.now))
+    event.details = ["job": "shop", "namespace": "team"]
+    node.append(event, at: 900)
+    scan.add(node) { [] }
+    #expect(scan.entries.map { [$0.jobID, $0.scope] } == [["shop", TimelineEntry.Scope.jobs(in: "team")]])
+  }
+
   @Test mutating func `a node that returns after it was forgotten joins a second time`() {
     var node = scene.nodes[0]
     node.append(NodeEvent(NodeEvent.registered, at: Scene.now), at: 0)

@@ -52,6 +52,19 @@ import Testing
     #expect(agent.errors.contains(sentence) && agent.writes.count == 1)
   }
 
+  @Test(arguments: ["equal", "alone"]) func `a drain tells of a switch only if the copies are equal`(phase: String)
+    throws
+  {
+    try place(group: Self.mounts(), ash: Self.eligible)
+    agent.answers["/v1/node/\(Self.cedar)"] = [
+      "ID": .string(Self.cedar), "Name": "cedar", "HostVolumes": ["pgdata": ["ID": "v1"]],
+    ]
+    agent.answers["/v1/volume/host/v1"] = ["Mirror": ["Phase": .string(phase), "NodeID": "a"]]
+    agent.run("node drain -enable -detach \(Self.cedar)", typed: "n")
+    #expect(agent.errors.contains("switches to its mirror on ash") == (phase == "equal"))
+    #expect(agent.errors.contains("cannot move") == (phase != "equal"))
+  }
+
   @Test func `a drain from which everything can move neither warns nor asks`() throws {
     try place(group: Self.mounts(#", "ReadOnly": true"#), ash: Self.withTwin)
     #expect(agent.run("node drain -enable -detach \(Self.cedar)", typed: "n") == 0)

@@ -37,7 +37,8 @@ public struct ProblemTracker: Sendable {
     var present: Set<String> = []
     for diagnostic in diagnostics.filter({ !$0.recallsEvent }).prefix(Self.problemsMax)
     where present.insert(diagnostic.key).inserted {
-      guard var problem = problems[diagnostic.key] else {
+      // A mirror that has lost a copy again has had another accident.
+      guard var problem = problems[diagnostic.key], problem.entry.isOngoing || diagnostic.kind != .singleCopy else {
         problems[diagnostic.key] = Problem(entry: TimelineEntry(diagnostic, at: now))
         continue
       }

@@ -181,6 +181,12 @@ public struct TimelineScan: Sendable {
       entry.subject = node.name.forTimeline
       entry.text = text
       entry.nodeID = "\(node.id)"
+      // What happens to a mirror belongs to the history of its application.
+      if event.subsystem == NodeEvent.mirror, let job: String = event.details?["job"] {
+        entry.jobID = job
+        entry.namespace = event.details?["namespace"] ?? ""
+        entry.scope = TimelineEntry.Scope.jobs(in: entry.namespace)
+      }
       if Self.silences.contains(event.message) { entry.severity = Diagnostic.Severity.warning.rawValue }
       guard event.message == NodeEvent.rebooted else {
         if Self.nodeEvents[event.message] != nil, !(Self.drains + [NodeEvent.registered]).contains(event.message) {

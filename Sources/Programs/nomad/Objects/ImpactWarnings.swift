@@ -86,6 +86,11 @@ struct ImpactWarnings {
             sentences.insert("\(Self.subject(of: allocation)) is down while the last changes to its volumes move.")
             continue
           }
+          if isMovable, let second: NodeView = mirror(of: volumes, in: job.namespace, on: node, among: others) {
+            sentences.insert(
+              "\(Self.subject(of: allocation)) is down while it switches to its mirror on \(second.name).")
+            continue
+          }
           if isMovable, !others.isEmpty {
             sentences.insert("Volumes stay on \(name) unless you add -move-volumes NODE.")
           }
@@ -103,6 +108,19 @@ struct ImpactWarnings {
       }
     }
     return sentences.sorted()
+  }
+
+  /// The node that has an equal copy of each of these volumes. One that cannot be read counts as not mirrored.
+  private func mirror(of names: [String], in namespace: String, on node: NodeView, among others: [NodeView])
+    -> NodeView?
+  {
+    var client: APIClient = client
+    client.namespace = namespace
+    let seconds: [String?] = names.map { name in
+      let id: String? = node.hostVolumes[name]?.json.as(VolumeView.self).id
+      return id.flatMap { try? client.get(VolumeKind.host.path($0), as: VolumeView.self) }?.equalMirrorNodeID
+    }
+    return others.first { other in seconds.allSatisfy { $0 == other.id } }
   }
 
   /// The job's allocations on all nodes. Returns none, without a request, if no group has a count above one.

@@ -70,6 +70,9 @@ extension VolumeView {
 
   fileprivate func isMirrored(for application: String) -> Bool { wantedMirror?.text("Application") == application }
 
+  /// The node of its second copy, while that is equal.
+  var equalMirrorNodeID: String? { wantedMirror.flatMap { $0.text("Phase") == "equal" ? $0.text("NodeID") : nil } }
+
   /// The state of its second copy in words; nil if it is not meant to have one.
   var mirrorText: String? {
     guard let mirror: JSONValue = wantedMirror else { return nil }

@@ -89,7 +89,8 @@ function fate({Job: job, JobID, TaskGroup, Name}, node, own, others, plan, here)
     const name = volume.Source + (volume.PerAlloc ? Name.slice(Name.lastIndexOf('[')) : '');
     const holders = others.filter(each => Object.hasOwn(each.HostVolumes ?? {}, name)).map(each => each.Name);
     if (!holders.length || volume.Sticky) {
-      return stranded(`its volume ${name} is on ${node}`) + (own[name]?.ID ? ` ${withVolumes(node)}` : '');
+      return stranded(`its volume ${name} is on ${node}`) +
+        (own[name]?.ID ? ` If it is mirrored, it switches hosts instead. ${withVolumes(node)}` : '');
     }
     if (volume.ReadOnly) continue;
     change =

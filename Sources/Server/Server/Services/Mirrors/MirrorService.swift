@@ -162,7 +162,8 @@ struct MirrorService: Service {
       text = "has the volumes of \(set.job.label) mirrored"
     }
     guard let text else { return }
-    let event: NodeEvent = NodeEvent(text, subsystem: NodeEvent.mirror, at: core.now.wall)
+    var event: NodeEvent = NodeEvent(text, subsystem: NodeEvent.mirror, at: core.now.wall)
+    event.details = ["job": set.job.id, "namespace": set.job.namespace]
     core.proposeInternal(StateMessage.upsertNodeEvents([node: [event]], write: core.leaderWriteOptions), &effects)
   }
 
