@@ -26,6 +26,8 @@ SHOP = """services:
 volumes:
   orders:
 """
+# Emulated guests copy about a megabyte a second.
+VOLUME = 'type = "host"\nname = "orders"\nplugin_id = "mkdir"\ncapacity_max = "320MiB"\n'
 ORDER = """#!/bin/sh -e
 echo "$QUERY_STRING" | dd of=/data/orders oflag=append conv=notrunc,fsync 2>/dev/null
 printf 'Content-Type: text/plain\\r\\n\\r\\nsaved'
@@ -66,7 +68,8 @@ class Shop:
         # No authority listens there, so the ingress keeps a certificate of its own.
         authority = f"-acme-server https://{sandbox.ADDRESS}:1"
         first.run(f"nomad ingress init -domain example.com -email a@example.com {authority}")
-        first.run(f"mkdir shop; cd shop; cat >compose.yaml <<'END'\n{SHOP}END\nnomad deploy")
+        first.run(f"mkdir shop; cat >shop/orders.volume.hcl <<'END'\n{VOLUME}END")
+        first.run(f"cd shop; cat >compose.yaml <<'END'\n{SHOP}END\nnomad deploy")
         self.acknowledged, self.numbers, self.is_over = {}, itertools.count(), threading.Event()
 
     def load_images(self, images):
