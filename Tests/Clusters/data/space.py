@@ -150,7 +150,7 @@ def test_the_end_of_memory_spares_the_task_within_its_reservation(package):
     try:
         site.submit("cache", hold(140), reserved=256)
         (group / "memory.limit_in_bytes").write_text(str(320 << 20))
-        site.submit("hungry", f"while [ $(pidof dd | wc -w) -ge $((n++)) ]; do {hold(10)} & sleep 1; done; exit 1")
+        site.submit("hungry", f"while [ $(pidof dd | wc -w) -ge $((n++)) ]; do {hold(10)} & sleep 1; done; exit 137")
         site.says("hungry", "The host has run out of memory")
         site.run("nomad job exec cache pidof dd")
         expect([each["TaskStates"]["cache"]["Restarts"] for each in site.host.api("/v1/job/cache/allocations")], [0])

@@ -7,6 +7,30 @@ from data.volume_data.hosts import Site, fill, listing
 from harness import expect, expect_in, host, marks, sandbox, wait
 
 POLICY = 'namespace "default" { variables { path "*" { capabilities = ["read", "write"] } } }'
+NAMED = """job "of-%s" {
+  group "main" {
+    network {
+      port "http" {}
+    }
+    service {
+      name     = "${NOMAD_JOB_NAME}"
+      port     = "http"
+      provider = "nomad"
+    }
+    task "main" {
+      driver = "raw_exec"
+      config {
+        command = "/bin/sleep"
+        args    = ["1000"]
+      }
+    }
+  }
+}
+"""
+
+
+def resolves(client, name):
+    return client.run(f"dig +short +tries=1 @127.0.0.1 -p 4653 {name}.service.nomad || true")[:1].isdigit()
 
 
 def expect_program(machine, version):
@@ -28,6 +52,18 @@ def test_upgrade_from_an_old_version(options):
     def expect_value(reader, writer):
         expect(reader.ask(f"{nomad} var get -item by {writer.name}").strip(), writer.name)
 
+    client, named = cluster.clients[0], []
+
+    def add_name(label):
+        """The earlier names must resolve at once. The oldest programs have no name server."""
+        if ":4653" not in client.run("ss -Hlun"):
+            return
+        expect([name for name in named if not resolves(client, name)], [])
+        first.run("nomad job run -detach -", answer=NAMED % label)
+        wait(f"the name of-{label}", lambda: resolves(client, f"of-{label}"))
+        named.append(f"of-{label}")
+
+    add_name("old")
     for machine in machines:
         expect_program(machine, "old")
         if machine in cluster.servers:
@@ -38,7 +74,10 @@ def test_upgrade_from_an_old_version(options):
         for reader in machines:
             expect_value(reader, machine)
         cluster.check()
+        add_name(machine.name)
 
+    print("These names have resolved:", *named)
+    expect(named[-1], f"of-{client.name}")
     for machine in machines:
         expect_value(first, machine)
         expect_in(machine.run(f"{nomad} acl token list", status=1), "Permission denied")
