@@ -16,8 +16,9 @@ public final class ScheduleScenario: Scenario, TaskObserver {
   public let configuration: String
   private let hosts: [VirtualAgent]
   private let shop: ComposeShop
-  /// The minutes since 1970 whose runs have begun, and those in which the overview had a problem of the schedule.
-  private var begun: Set<Int64> = []
+  /// For each minute since 1970 whose run has begun, the minute in which it did. An outage can come between them.
+  private var begun: [Int64: Int64] = [:]
+  /// The minutes in which the overview had a problem of the schedule.
   private var reported: Set<Int64> = []
   private var overviews: [(server: VirtualAgent, request: VirtualRequest)] = []
 
@@ -58,7 +59,7 @@ public final class ScheduleScenario: Scenario, TaskObserver {
       simulation.demandSuccess("PUT", "/v1/volume/host/create", Array(volume.utf8))
     }
     simulation.demandSuccess("PUT", "/v1/jobs", Array(first.utf8))
-    guard demandRun(), let start: Int64 = begun.min() else { return }
+    guard demandRun(), let start: Int64 = begun.keys.min() else { return }
     readOverviews()
     for _ in 0..<Self.faultCount {
       // Half of the faults come within a few seconds of a launch.
@@ -73,9 +74,9 @@ public final class ScheduleScenario: Scenario, TaskObserver {
     let end: Int64 = minute
     guard demandRun() else { return }
     simulation.run(until: simulation.now + .seconds(10))
-    for missed in start...end where !begun.contains(missed) {
+    for missed in start...end where begun[missed] == nil {
       // The first run after it shows the gap at the latest.
-      let next: Int64 = begun.filter { $0 > missed }.min() ?? missed
+      let next: Int64 = begun.filter { $0.key > missed }.map { max($0.key, $0.value) }.min() ?? missed
       guard reported.isDisjoint(with: missed...next + 1) else { continue }
       simulation.checker.violation("minute \(missed - start) has had no run, and nobody was told")
     }
@@ -84,7 +85,7 @@ public final class ScheduleScenario: Scenario, TaskObserver {
   private func demandRun() -> Bool {
     let after: Int64 = minute
     return simulation.demand("a run begins", within: .minutes(10), step: .seconds(1)) {
-      begun.contains { $0 > after } ? nil : "none has"
+      begun.contains { $0.key > after } ? nil : "none has"
     }
   }
 
@@ -142,7 +143,9 @@ public final class ScheduleScenario: Scenario, TaskObserver {
     else {
       return simulation.checker.violation("\(Self.group) has started in \(id), which is no run")
     }
-    if !begun.insert(time / 60).inserted { simulation.checker.violation("the minute of \(id) has had a run before") }
+    if begun.updateValue(minute, forKey: time / 60) != nil {
+      simulation.checker.violation("the minute of \(id) has had a run before")
+    }
   }
 
   func exited(_ id: TaskID, with code: Int) {}
