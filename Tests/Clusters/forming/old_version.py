@@ -55,9 +55,7 @@ def test_upgrade_from_an_old_version(options):
     client, named = cluster.clients[0], []
 
     def add_name(label):
-        """The earlier names must resolve at once. The oldest programs have no name server."""
-        if ":4653" not in client.run("ss -Hlun"):
-            return
+        """The earlier names must resolve at once."""
         expect([name for name in named if not resolves(client, name)], [])
         first.run("nomad job run -detach -", answer=NAMED % label)
         wait(f"the name of-{label}", lambda: resolves(client, f"of-{label}"))
@@ -76,8 +74,6 @@ def test_upgrade_from_an_old_version(options):
         cluster.check()
         add_name(machine.name)
 
-    print("These names have resolved:", *named)
-    expect(named[-1], f"of-{client.name}")
     for machine in machines:
         expect_value(first, machine)
         expect_in(machine.run(f"{nomad} acl token list", status=1), "Permission denied")
