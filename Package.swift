@@ -258,7 +258,7 @@ let package = Package(
     tests("Simulation", ["Cloud", "Simulator"]),
     tests("EndToEnd", ["Gossip", "Harness", "RPC", "Raft"]),
     tests("Interop", ["HTTP", "Harness", "Membership", "Raft", "Reactor", "Region"], excluding: ["go", "python"]),
-    tests("Tidy", []),
+    tests("Tidy", [], excluding: ["security-promises.md"]),
   ]
 )
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Compares nomadd with a corpus of Nomad's responses, prints the differences, and ends with one count for each file.
 # Fails on an unknown difference. The arguments are the corpus and the build directory; see
-# docs/internals/details/conformance.md.
+# docs/reference/conformance.md.
 set -euo pipefail
 if [ ! -f "$1/http.jsonl" ]; then
   echo "make conformance: set CORPUS to the directory that holds http.jsonl, docker.jsonl and jobs/" >&2

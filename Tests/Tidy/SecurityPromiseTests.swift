@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// Holds `docs/internals/security-tests.md` to the promises on one side, and to the tests on the other.
+/// Holds `security-promises.md` to the promises on one side, and to the tests on the other.
 @Suite struct SecurityPromiseTests {
   private func lines(of path: String) throws -> [String] {
     try String(contentsOf: SourceTree.root.appending(path: path), encoding: .utf8).components(separatedBy: "\n")
@@ -20,7 +20,7 @@ import Testing
   /// Each heading of the third level with the tests that are listed below it as "- `FILE`: NAME".
   private func mapping() throws -> [(promise: String, tests: [(file: String, name: String)])] {
     var result: [(promise: String, tests: [(file: String, name: String)])] = []
-    for line in try lines(of: "docs/internals/security-tests.md") {
+    for line in try lines(of: "Tests/Tidy/security-promises.md") {
       if line.hasPrefix("### ") { result.append((String(line.dropFirst(4)), [])) }
       guard line.hasPrefix("- ") else { continue }
       let test = try #require(line.wholeMatch(of: /- `(.+?)`: (.+)/), "\(line)")
@@ -30,8 +30,8 @@ import Testing
     return result
   }
 
-  @Test(arguments: ["docs/security/model.md", "docs/internals/details/security.md"])
-  func `the model and its details make the same promises, and each has a test`(page: String) throws {
+  @Test func `each promise of the threat model has a test`() throws {
+    let page = "docs/security/model.md"
     let (promised, mapped) = (promises(in: try lines(of: page)), try mapping())
     #expect(promised.count > 30)
     for promise in promised {

@@ -29,7 +29,7 @@ struct AuditTrail {
   var deadline: Instant? { earliest(requests.deadline, queue.deadline) }
 }
 
-/// The audit log: one line for each write and each `exec` that reaches this agent (docs/guide/audit.md).
+/// The audit log: one line for each write and each `exec` that reaches this agent (docs/guide/access.md).
 extension AgentMachine {
   /// Begins the entry of a request that is about to be answered, or carried out by `call`. Its answer ends the entry.
   /// Without `looksUpToken`, a client does not ask its servers about the token again.

@@ -3,7 +3,7 @@ import Base
 import JSON
 import Wire
 
-/// One line of the audit log: who asked for which change, and with what outcome (docs/guide/audit.md).
+/// One line of the audit log: who asked for which change, and with what outcome (docs/guide/access.md).
 ///
 /// An entry holds names and IDs only. Contents, arguments and the texts of errors may quote secrets, and are left out.
 public struct AuditEntry: Hashable, Sendable {

@@ -11,7 +11,7 @@ import Wire
 
 /// Recovery of a server that lost its quorum: `raft/peers.json`, in Nomad's form.
 ///
-/// Deviations (docs/internals/details/compatibility.md): Nomad honours the file only when `peers.info` exists and
+/// Deviations (docs/reference/compatibility.md): Nomad honours the file only when `peers.info` exists and
 /// deletes it otherwise; nomadd always applies it, and `peers.info` is not a help text but a ready `peers.json` of the
 /// last committed configuration.
 extension ServerStorage {

@@ -39,31 +39,31 @@ struct IntendedDifference: Sendable {
     arm,
     Self(
       "the node of a single-writer CSI volume is lost", nomad: "the volume moves after a garbage collection",
-      nomadd: "the job waits for [`volume detach`](../guide/csi.md#when-a-node-is-lost)",
+      nomadd: "the job waits for [`volume detach`](../guide/volumes.md#when-a-node-is-lost)",
       sign: .group { $0.volumes.contains { isExclusiveCSI($0.value) } }, isSerious: true),
     Self(
       "NVIDIA cards", nomad: "a plugin finds them",
-      nomadd: "[built in](../guide/devices.md), without MIG or statistics; no real card was run, so try one first",
+      nomadd: "[built in](../guide/jobs.md), without MIG or statistics; no real card was run, so try one first",
       sign: .task { $0.resources.devices.contains { $0.name.split(separator: "/").prefix(2).contains("gpu") } },
       isSerious: true),
     Self(
       "USB devices", nomad: "a plugin finds them",
       nomadd:
-        "[built in](../guide/devices.md#usb-devices), with other IDs; the client needs its `plugin \"usb\"` block",
+        "[built in](../guide/jobs.md#usb-devices), with other IDs; the client needs its `plugin \"usb\"` block",
       sign: .task { $0.resources.devices.contains { $0.name.split(separator: "/").prefix(2).contains("usb") } }),
     Self(
       "Consul Connect's proxies", nomad: "supported",
-      nomadd: "[set up in the same way](../guide/connect.md), but no Envoy has been run, so try one job first",
+      nomadd: "[set up in the same way](../guide/consul.md), but no Envoy has been run, so try one job first",
       sign: .group { $0.services.contains { $0.connect?.isNative == false } }, isSerious: true),
     Self(
       "changes from other hosts, without ACLs", nomad: "accepted",
-      nomadd: "only from servers and [`trusted_networks`](../guide/open-clusters.md)"),
+      nomadd: "only from servers and [`trusted_networks`](../guide/tls.md#run-a-cluster-without-tls-and-acls)"),
     Self(
       "public addresses, without TLS", nomad: "served",
-      nomadd: "[only members and named hosts](../guide/open-clusters.md#admit-a-public-address)"),
+      nomadd: "[only members and named hosts](../guide/tls.md#admit-a-public-address)"),
     Self(
       "task options that reach the host, such as devices", nomad: "several are allowed by default",
-      nomadd: "[the client must allow them](../guide/tasks.md#allow-access-to-the-host)"),
+      nomadd: "[the client must allow them](../guide/jobs.md#allow-access-to-the-host)"),
     Self(
       "what an `exec` task may do", nomad: "it has a set of default capabilities",
       nomadd: "only `net_bind_service`, with a seccomp filter and no new privileges",
@@ -105,7 +105,7 @@ struct IntendedDifference: Sendable {
       sign: .group { !$0.allServices.isEmpty }, isCommon: true),
     Self(
       "a service is updated", nomad: "the old task stops, then the image is pulled",
-      nomadd: "images, secrets and volumes [come first](../guide/preparation.md)",
+      nomadd: "images, secrets and volumes [come first](../guide/releases.md#what-a-release-checks-first)",
       sign: .job { $0.typeName == "service" }, isCommon: true),
     Self(
       "`env` names a missing item of a `secret`", nomad: "the task gets the placeholder",
@@ -117,7 +117,7 @@ struct IntendedDifference: Sendable {
       sign: .group { !$0.allServices.isEmpty }, isCommon: true),
     Self(
       "a task connects to another namespace or the metadata service", nomad: "allowed",
-      nomadd: "[refused](../guide/separation.md) in a closed private network"),
+      nomadd: "[refused](../guide/network.md#close-applications-to-each-other) in a closed private network"),
     Self(
       "an allocation with services stops", nomad: "it waits for `shutdown_delay`",
       nomadd: "at least 2 s in the private network"),

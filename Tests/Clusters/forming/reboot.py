@@ -190,7 +190,7 @@ def test_the_only_host(options):
                   "db pauses: its volume data is on this host.", "host1 is the only server", "Nothing was changed")
         expect(host.ask("operator/reboot")["Run"], None)
         # The guide's command, which is detached because the only server goes away.
-        [(_, recipe, shown)] = pages.block("reboot.md", "$ sudo nomad node reboot").steps()
+        [(_, recipe, shown)] = pages.block("form.md", "$ sudo nomad node reboot").steps()
         expect_in(host.run(command, [*recipe.removeprefix("sudo nomad").split(), "-detach"], "y\n"),
                   *(line for line in shown if line.startswith(("db ", "The servers "))))
         expect(await_end(host, 240)["Text"], "Rebooted host1.")

@@ -17,7 +17,7 @@ from harness.secure import SecureServer
 from jobs.engines import registry
 from monitoring.page.cluster import running
 
-PAGE = "recipes.md"
+PAGE = "exec.md"
 
 STEPS = Steps()
 

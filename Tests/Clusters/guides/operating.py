@@ -156,7 +156,7 @@ def a_colleague_gets_access_and_deploys(site):
     site.play("access.md", "laptop$ nomad acl accept", answer=site.fill("ni1.…") + "\n")
     site.check_out("laptop", SHOP)
     site.machines["laptop"].run("nomad deploy")
-    site.play("history.md", "$ nomad history -since 30d", repeats=True)
+    site.play("logs.md", "$ nomad history -since 30d", repeats=True)
 
 
 @STEPS.add
@@ -174,7 +174,7 @@ def logs_are_followed(site):
 def a_crash_is_found_afterwards(site):
     site.values["791aad38"] = site.instances()[1]["ID"][:8]
     (site.local(1) / "crash").touch()
-    site.play("history.md", "$ nomad history shop", repeats=True)
+    site.play("logs.md", "$ nomad history shop", repeats=True)
     site.play("logs.md", "$ nomad logs -grep=panic -since", repeats=True)
     # With their dates, because the test may run at midnight.
     for example, offset in (("=03:10", -7200), ("=03:13", 7200)):
@@ -206,9 +206,9 @@ def a_pipeline_deploys_and_access_is_revoked(site):
 
 @STEPS.add
 def usage_and_metrics_are_read(site):
-    eventually(lambda: expect_in(site.play("usage.md", "$ nomad job usage shop", only="From "),
+    eventually(lambda: expect_in(site.play("observe.md", "$ nomad job usage shop", only="From "),
                                  "web.app", "cores reserved", "of 300 MiB"), 90, 1)
-    site.play("usage.md", "$ nomad node usage", repeats=True, only="From |Host ")
+    site.play("observe.md", "$ nomad node usage", repeats=True, only="From |Host ")
     site.play("observe.md", "host1# curl", repeats=True)
 
 

@@ -182,7 +182,7 @@ def a_secret_and_a_setting_change(site):
 
 @STEPS.add
 def a_migration_runs_first_and_its_failure_costs_nothing(site):
-    file, command = section("order.md", "Run a database migration before each release")
+    file, command = section("releases.md", "Run a database migration before each release")
     site.write("compose.yaml", file.text)
     site.commit("three")
     site.play(command)
@@ -190,8 +190,8 @@ def a_migration_runs_first_and_its_failure_costs_nothing(site):
     web = site.instances("web")
     site.run("sed -i s/hunter2-b$/hunter2-c/ .env")
     site.commit("broken")
-    site.play(*section("order.md", "If the migration fails"), 1)
-    limit, command = section("order.md", "Give the migration a timeout")
+    site.play(*section("releases.md", "If the migration fails"), 1)
+    limit, command = section("releases.md", "Give the migration a timeout")
     site.add(limit)
     site.run("sed -i 's/timeout 600/timeout 1/' compose.yaml")
     site.commit("slow")
@@ -288,9 +288,9 @@ def a_crash_is_explained_and_a_secret_is_set(site):
 @STEPS.add
 def an_image_is_pushed_and_a_job_file_is_deployed(site):
     for heading in ("Use your own images without a registry", "List and delete images"):
-        site.play(*section("images.md", heading))
+        site.play(*section("deploy.md", heading))
     site.run("nomad job stop -purge shop")
-    file, commands = section("tasks.md", "Run containers and services")
+    file, commands = section("jobs.md", "Run containers and services")
     site.write("../hello/hello.nomad.hcl", file.text)
     site.play(commands, folder="hello")
     file, command = section("concepts.md", "Concepts")

@@ -28,7 +28,7 @@ def test_transcript(options):
     file.write_text(job.text)
     for block in transcripts:
         reading.play(block, run, int("has failed" in block.text))
-    template, refusal = pages.blocks("preparation.md")
+    template, refusal = pages.blocks("releases.md")
     file.write_text(job.text.replace("env {", template.text + "\nenv {"))
     reading.play(refusal, run, 1)
     file.write_text(job.text)

@@ -5,7 +5,7 @@ import State
 import Wire
 import Workload
 
-/// Checks the promises of docs/guide/order.md and preparation.md against what the machines do and the servers commit.
+/// Checks the promises of docs/guide/releases.md against what the machines do and the servers commit.
 final class ReleaseLedger: TaskObserver {
   private struct StepRun {
     let id: TaskID

@@ -2,7 +2,7 @@ import HTTP
 import History
 import Wire
 
-/// What has happened in the region (docs/guide/history.md).
+/// What has happened in the region (docs/guide/logs.md).
 enum TimelineRoutes {
   static let all: [Route] = [
     Route(

@@ -3,7 +3,7 @@ import HTTP
 import History
 import Wire
 
-/// The usage that nodes record (docs/guide/usage.md).
+/// The usage that nodes record (docs/guide/observe.md).
 enum UsageRoutes {
   static let all: [Route] = [
     Route(

@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// The order in which a release changes the groups of a service job, and which of them may end
-/// (docs/guide/order.md). Both are read from the groups' `meta`.
+/// (docs/guide/releases.md). Both are read from the groups' `meta`.
 public struct GroupOrder: Sendable {
   /// The state that a group's new version must reach.
   public enum Condition: String, CaseIterable, Sendable {

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// When a group of a service job runs, instead of all the time (docs/guide/schedules.md).
+/// When a group of a service job runs, instead of all the time (docs/guide/exec.md).
 ///
 /// The group has the count 0. For each time, the leader launches a *run*: a child job of type `batch` with only that
 /// group. So a schedule is released, reverted and removed with its job, and a run has the job's identity and names.

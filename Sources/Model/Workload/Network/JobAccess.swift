@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// Who may connect to a job on the private network, and what the operator has opened to it
-/// (docs/guide/separation.md). The children of a periodic or parameterized job share the record of their parent.
+/// (docs/guide/network.md). The children of a periodic or parameterized job share the record of their parent.
 public struct JobAccess: Record, Hashable, Sendable {
   /// A service that the job declares, whether or not it has instances.
   public struct Service: Record, Hashable, Sendable {

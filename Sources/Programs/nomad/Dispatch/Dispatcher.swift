@@ -231,7 +231,7 @@ struct Dispatcher {
   private static let unavailableCommands: KeyValuePairs<String, String> = [
     "join": " Run 'nomadd join'.", "join-token": " Run 'nomadd join-token'.", "rebuild": " Run 'nomadd rebuild'.",
     "quota": "", "recommendation": "", "sentinel": "", "license": "",
-    "setup vault": " The few commands that Vault needs are in docs/guide/vault.md.",
+    "setup vault": " The few commands that Vault needs are in docs/guide/consul.md.",
     "setup": " To set up a server, run 'nomadd init --client'.",
     "operator client-state": "",
     "operator utilization": "", "operator snapshot redact": "",

@@ -1,4 +1,4 @@
-"""Images that are built on a laptop and pushed to the cluster, with real engines: docs/guide/images.md."""
+"""Images that are built on a laptop and pushed to the cluster, with real engines: docs/guide/deploy.md."""
 import json
 import os
 import re

@@ -1,4 +1,4 @@
-"""Jobs of all drivers on real agents. See docs/internals/workload-tests.md."""
+"""Jobs of all drivers on real agents. See docs/internals/testing.md."""
 from harness import marks
 
 from . import daily, hosts, measure, proof

@@ -66,7 +66,7 @@ def tasks_find_services_and_external_names(host):
 @STEPS.add
 def the_settings_of_the_guide_give_the_host_names_and_make_no_loop(host):
     host.run("getent hosts bridged.service.nomad", 2)
-    guide = (sandbox.ROOT / "docs/guide/discovery.md").read_text()
+    guide = (sandbox.ROOT / "docs/guide/network.md").read_text()
     path = pathlib.Path(re.search("/etc/systemd/resolved[^`]*", guide)[0])
     path.parent.mkdir(exist_ok=True)
     path.write_text(textwrap.dedent(re.search(r" +\[Resolve\]\n(.+\n)+", guide)[0]))

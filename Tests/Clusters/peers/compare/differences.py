@@ -1,4 +1,4 @@
-"""Compares the two records of a round. Deliberate differences are also in docs/internals/details/compatibility.md."""
+"""Compares the two records of a round. Deliberate differences are also in docs/reference/compatibility.md."""
 import collections
 import re
 

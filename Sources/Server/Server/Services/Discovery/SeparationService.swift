@@ -7,7 +7,7 @@ import Wire
 import Workload
 
 /// Closes a region that `nomadd init` has just made, records its tenants, and tells people what separation does to
-/// their jobs (docs/guide/separation.md). The nodes enforce it.
+/// their jobs (docs/guide/network.md). The nodes enforce it.
 struct SeparationService: Service {
   /// This leader has found the region new, and waits for the root key with which to store that it is closed.
   private var isRegionNew = false

@@ -5,7 +5,7 @@ import State
 import Wire
 import Workload
 
-/// Connect jobs in a region that has the private network and no Consul (docs/guide/connect.md). They are stored without
+/// Connect jobs in a region that has the private network and no Consul (docs/guide/consul.md). They are stored without
 /// sidecars, and the kernel serves their upstreams.
 enum ConnectWithoutConsul {
   private static let upstreamsMax = 256

@@ -7,7 +7,7 @@ import State
 import Wire
 import Workload
 
-/// Records what happens in the region (docs/guide/history.md), outside of the replicated state.
+/// Records what happens in the region (docs/guide/logs.md), outside of the replicated state.
 ///
 /// Every server derives entries from the records that it applies, and keeps them in a file of its own. The leader adds
 /// what is in no record: problems, last words, orders, and that it leads. It sends these to the other servers once. A
