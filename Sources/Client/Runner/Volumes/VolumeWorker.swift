@@ -116,12 +116,16 @@ public struct VolumeWorker {
         try ControlGroup.yieldingToTasks { for capture in captures { try capture.prepare() } }
         for capture in captures { try capture.catchUp() }
         let pause: Interval = try complete(captures.filter(\.needsPause))
+        let instant: Instant = Loop.monotonicNow()
         for capture in captures { try capture.confirm() }
-        return try captures.map { capture in
-          var snapshot = try ControlGroup.yieldingToTasks { try capture.upload(verifies: order.snapshot.isVerified) }
-          snapshot.pause = pause
-          return snapshot
+        var snapshots: [VolumeSnapshot] = try captures.map { capture in
+          try ControlGroup.yieldingToTasks { try capture.upload(verifies: order.snapshot.isVerified) }
         }
+        for index in snapshots.indices {
+          snapshots[index].pause = pause
+          snapshots[index].age = Loop.monotonicNow() - instant
+        }
+        return snapshots
       } catch is VolumeCapture.Retry {
         _ = try Self.ask(.resume)
       }

@@ -7,7 +7,7 @@ public struct VolumeSnapshot: Record, Hashable, Sendable {
   public var id = ""
   /// The `id` of its repository.
   public var repository = ""
-  /// When the backup began, by the leader's clock.
+  /// The instant whose data it has, by the leader's clock.
   public var time = WallTime(unixNanoseconds: 0)
   /// The space that the volume took on its disk.
   public var bytes: Int64 = 0
@@ -27,6 +27,8 @@ public struct VolumeSnapshot: Record, Hashable, Sendable {
   public var unchangedAt: WallTime?
   /// Only in a node's answer: the IDs of the snapshots that it has made in vain.
   public var discarded: [String] = []
+  /// Only in a node's answer: how long ago the instant of its data was. No two clocks need to agree on a duration.
+  public var age: Interval?
 
   public init() {}
 
@@ -46,6 +48,7 @@ public struct VolumeSnapshot: Record, Hashable, Sendable {
     field("Fingerprint", &fingerprint, [.sparse, .hidden])
     field("UnchangedAt", &unchangedAt, .sparse)
     field("Discarded", &discarded, [.sparse, .hidden])
+    field("Age", &age, [.sparse, .hidden])
   }
 }
 

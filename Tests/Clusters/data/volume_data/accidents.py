@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import subprocess
+import time
 
 from harness import Steps, eventually, expect, expect_in, fetch, in_turn, marks, peers, processes, sandbox, wait
 from harness.host import Host
@@ -75,7 +76,10 @@ def killed_in_pause(site):
 
 @STEPS.add
 def late_changes(site):
-    """After the live pass, a file changes but keeps its size and time. The second time, one replaces a directory."""
+    """After the live pass, a file changes but keeps its size and time. The second time, one replaces a directory.
+
+    The snapshot has the change, so its time must be later.
+    """
     directory = site.directory("db")
     site.two.run(f"cd {directory}; mkdir -p kind/inner; echo 0 >same; touch -d 2020-01-01 same")
     for number, more in ((1, ""), (2, "rm -r kind; touch kind")):
@@ -83,8 +87,10 @@ def late_changes(site):
             backup = site.begin("volume backup now db")
             wait("the end of the live pass", held.exists)
             site.two.run(f"cd {directory}; echo {number} >same; touch -d 2020-01-01 same; {more}")
+            changed = time.time_ns()
         expect_in(backup.result()[1], "is saved")
         expect(site.restic("volumes", "dump latest /data/same"), f"{number}\n")
+        expect(changed < site.history("db")["Snapshots"][0]["Time"] < time.time_ns(), True)
 
 
 @STEPS.add

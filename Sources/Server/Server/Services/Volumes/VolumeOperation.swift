@@ -488,7 +488,10 @@ struct VolumeOperation {
         plan[index].target.config.bytes = reply.result?.bytes ?? 0
       }
     case .backup:
-      for (index, reply) in reply.parts.enumerated() { try add(reply.result ?? VolumeSnapshot(), to: index) }
+      // The pause may come minutes after the beginning, and the snapshots have all that was written until then.
+      let elapsed: Interval = max(.zero, core.now.wall - began)
+      let time: WallTime = core.now.wall - min(max(.zero, reply.result?.age ?? elapsed), elapsed)
+      for (index, reply) in reply.parts.enumerated() { try add(reply.result ?? VolumeSnapshot(), to: index, at: time) }
       noteCost(pause: reply.result?.pause ?? .zero, core)
     case .retire:
       // A survey may have changed the record since the plan was made.
@@ -503,7 +506,7 @@ struct VolumeOperation {
       }
       try OwnTables.histories.write(history, id: history.id, &core, &effects)
     case .upload:
-      if case .tool(.success(.saved(let snapshot))) = wait { try add(snapshot, to: 0) }
+      if case .tool(.success(.saved(let snapshot))) = wait { try add(snapshot, to: 0, at: began) }
       plan.history.findings.writer = origin.writer
       var cost = BackupCost()
       cost.duration = core.now.wall - began
@@ -561,7 +564,7 @@ struct VolumeOperation {
     if pause > .zero { remarks.append("Tasks were paused for \(pause.nanoseconds / 1_000_000) ms.") }
   }
 
-  private mutating func add(_ made: VolumeSnapshot, to index: Int) throws {
+  private mutating func add(_ made: VolumeSnapshot, to index: Int, at time: WallTime) throws {
     // The IDs become arguments of restic on the leader.
     func isHash(_ text: String) -> Bool {
       (8...64).contains(text.utf8.count) && text.utf8.allSatisfy("0123456789abcdef".utf8.contains)
@@ -570,7 +573,8 @@ struct VolumeOperation {
       throw RequestError.refused("restic has named no snapshot; install version 0.14 or later")
     }
     var snapshot = made
-    snapshot.time = began
+    snapshot.time = time
+    snapshot.age = nil
     snapshot.unchangedAt = nil
     snapshot.discarded = []
     if !isHash(made.fingerprint) { snapshot.fingerprint = "" }
