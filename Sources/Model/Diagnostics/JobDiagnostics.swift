@@ -69,6 +69,7 @@ struct JobDiagnostics {
       diagnostic.group = name
       diagnostic.since = evaluation.createTime.unixMilliseconds
       diagnostic.cause = (metric.cause.isEmpty ? Self.cause(from: metric) : metric.cause).asSentence
+      guard !metric.awaitsVolume else { return pause(of: name, instead: diagnostic) }
       diagnostic.remedy = remedy(forOversized: name, metric) ?? sentences(remedy(for: metric), outlook)
       diagnostic.actions = [diagnostic.edit]
       if let node = nodes.unavailable(named: metric.unavailableNode) { _ = suggestReactivation(node, in: &diagnostic) }

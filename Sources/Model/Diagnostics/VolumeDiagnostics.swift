@@ -90,6 +90,15 @@ extension JobDiagnostics {
     return nil
   }
 
+  /// A stop that somebody has ordered is no fault of the job. It is a warning, so that a long one is noticed.
+  func pause(of group: String, instead unplaced: Diagnostic) -> Diagnostic {
+    var diagnostic: Diagnostic = unplaced
+    diagnostic.severity = .warning
+    diagnostic.summary = "The \(observed.job.groupNoun) \(group) is paused for work on its volume."
+    diagnostic.remedy = "It starts by itself afterwards."
+    return diagnostic
+  }
+
   /// Replaces the scheduler's reason if a volume of the group is only on unschedulable nodes.
   func setVolumeCause(in diagnostic: inout Diagnostic, use: VolumeUse?) {
     let group = observed.job.details?.job.specification.group(diagnostic.group)

@@ -28,6 +28,15 @@ import Workload
     #expect(scene.overview().diagnostics.first { $0.kind == .unplaced }?.remedy == "Bring pi 2 back.")
   }
 
+  @Test mutating func `a group that waits for work on its volume is paused, and has no error`() {
+    var metric = PlacementMetric()
+    metric.awaitsVolume = true
+    scene.evaluation(.blocked) { $0.failedGroups = ["main": metric] }
+    let found = scene.overview().diagnostics.filter { $0.kind == .unplaced }
+    #expect(found.map(\.summary) == ["The group main is paused for work on its volume."])
+    #expect(found.map(\.severity) == [.warning])
+  }
+
   @Test(arguments: TemplateGap.allCases) mutating func `a template's gap decides the remedy`(gap: TemplateGap) {
     let text = Allocation.templateProblemPrefix + "a template of task app " + gap.text(about: "consul")
     scene.allocation(.running) { $0.clientDescription = text }

@@ -46,6 +46,19 @@ import Workload
     #expect(answer.contains("lacks the capability single-node-reader-only with file-system"))
   }
 
+  @Test func `only a group whose own volume is withheld is marked as waiting for it`() throws {
+    func awaitsVolume(in namespace: String) throws -> Bool? {
+      var volume = HostVolume()
+      volume.config.namespace = namespace
+      for name in ["a", "b"] {
+        player.cluster.change(name) { $0.dynamicVolumes = ["data": VolumeAvailability(volume, isWithheld: true)] }
+      }
+      return try player.dryRun(Job(job(count: 1, [:]))).evaluation.failedGroups["g"]?.awaitsVolume
+    }
+    #expect(try awaitsVolume(in: "default") == true)
+    #expect(try awaitsVolume(in: "other") == false)
+  }
+
   @Test func `a single writer is alone, in its own plan and among other jobs`() throws {
     let single: JSONValue = ["AccessMode": "single-node-single-writer"]
     let (nodes, answer) = try plan(job(count: 3, single))

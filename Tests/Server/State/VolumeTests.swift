@@ -61,7 +61,7 @@ import Workload
     #expect(state.profile(of: try NodeID(node))?.dynamicVolumes["data"] == VolumeAvailability(volume))
     #expect(
       state.profile(of: try NodeID(node), withholding: [volume.config.id])?.dynamicVolumes["data"]
-        == VolumeAvailability(nil))
+        == VolumeAvailability(volume, isWithheld: true))
     register(offering: false)
     #expect(stored?.state == HostVolume.unavailable)
   }

@@ -56,6 +56,8 @@ public struct PlacementMetric: Record, Hashable, Sendable {
   public var cause = ""
   /// nomadd only, for diagnostics: the name of a node that would fit but takes no work; empty for none.
   public var unavailableNode = ""
+  /// nomadd only, for diagnostics: the leader withholds a volume, and places the allocations when it has changed it.
+  public var awaitsVolume: Bool = false
 
   /// The maximum number of nodes in `scores`.
   public static let scoresMax = 5
@@ -64,6 +66,7 @@ public struct PlacementMetric: Record, Hashable, Sendable {
 
   public mutating func declare(_ field: inout Fields) {
     field("AllocationTime", &duration)
+    field("AwaitsVolume", &awaitsVolume, [.sparse, .hidden])
     field("Cause", &cause, [.sparse, .hidden])
     field("ClassExhausted", &classExhausted)
     field("ClassFiltered", &classFiltered)

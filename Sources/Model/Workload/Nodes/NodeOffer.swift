@@ -35,9 +35,12 @@ public struct VolumeAvailability: Hashable, Sendable {
   public private(set) var namespace = ""
   /// A job must request one of these capabilities.
   public private(set) var capabilities: [HostVolume.Capability] = []
+  /// The leader keeps new allocations away while it changes the volume.
+  public let isWithheld: Bool
 
   /// Nil: the servers have no record of the volume.
-  public init(_ volume: HostVolume?) {
+  public init(_ volume: HostVolume?, isWithheld: Bool = false) {
+    self.isWithheld = isWithheld
     if let volume {
       namespace = volume.config.namespace
       capabilities = volume.capabilities

@@ -171,6 +171,7 @@ struct FeasibilityChecker {
         return .hostVolume(name)
       }
       guard let offer = kind.dynamicVolumes[name] else { continue }
+      if offer.isWithheld, offer.namespace == namespace { return .dynamicVolume(name, .withheld) }
       // An empty namespace marks a volume that is not ready.
       if offer.namespace != namespace {
         return .dynamicVolume(name, offer.namespace.isEmpty ? .notReady : .otherNamespace)
@@ -201,7 +202,7 @@ extension FeasibilityChecker {
   func fits(_ slot: Int, in fleet: Fleet, allocation: Int = 0) -> Bool {
     guard let kind = fleet.kind(at: slot), isInScope(kind) else { return false }
     switch filterReason(on: kind, allocation: allocation) {
-    case nil, .dynamicVolume(_, .notReady)?: break
+    case nil, .dynamicVolume(_, .notReady)?, .dynamicVolume(_, .withheld)?: break
     default: return false
     }
     return !hasUniqueConditions || filterReason(on: fleet.details(at: slot), kind) == nil

@@ -3,8 +3,10 @@ import Workload
 
 /// Why an allocation cannot have a node's dynamic host volume.
 public enum VolumeProblem: Hashable, Sendable {
-  /// The volume is being created or deleted, or the servers have no record of it.
+  /// The volume is being created, or the servers have no record of it.
   case notReady
+  /// The leader has stopped the volume's users, or is about to, so that it can change the volume.
+  case withheld
   case otherNamespace
   /// The volume lacks the capability that the job asks for.
   case lacks(HostVolume.Capability)

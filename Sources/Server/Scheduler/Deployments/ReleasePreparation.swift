@@ -210,7 +210,8 @@ extension PlacementFailure {
     var remedies: [String] = []
     switch reason {
     // A restore or a move is under way, or nothing is known.
-    case .filterReason(.dynamicVolume(_, .notReady), _), .tooSlow: return nil
+    case .filterReason(.dynamicVolume(_, .withheld), _), .filterReason(.dynamicVolume(_, .notReady), _), .tooSlow:
+      return nil
     case .amounts:
       remedies = ["reserve less", "add a host"]
       if isTemporary { remedies.append("stop old instances first (deploy: {update_config: {order: stop-first}})") }

@@ -57,6 +57,7 @@ extension PlacementMetric {
   mutating func record(_ failure: PlacementFailure) {
     reason = failure.description
     cause = failure.reason.description
+    awaitsVolume = if case .filterReason(.dynamicVolume(_, .withheld), _) = failure.reason { true } else { false }
     switch failure.reason {
     case .idle(_, let node), .lost(let node): unavailableNode = node
     case .amounts, .filterReason, .noNodes, .allDown, .tooLarge, .tooSlow: unavailableNode = ""
@@ -138,6 +139,7 @@ extension PlacementFailure.Reason: CustomStringConvertible {
   private static func text(_ problem: VolumeProblem) -> String {
     switch problem {
     case .notReady: "is not ready, or is unknown to the servers after a restore; see 'nomad volume status'"
+    case .withheld: "is being moved, restored or changed"
     case .otherNamespace: "belongs to another namespace"
     case .lacks(let wanted):
       "lacks the capability \(wanted.accessMode) with \(wanted.attachmentMode); in the job's volume block, set an "

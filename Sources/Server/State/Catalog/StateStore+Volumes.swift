@@ -63,9 +63,9 @@ extension StateStore {
   /// no job. Nil for a node that is unknown or cannot be decoded.
   public func profile(of id: NodeID, withholding withheld: Set<String> = []) -> NodeProfile? {
     guard var profile = node(id).flatMap({ NodeProfile($0) }) else { return nil }
-    for volume in hostVolumes(on: id) where !withheld.contains(volume.config.id) {
-      guard profile.volumeIDs[volume.config.name] == volume.config.id else { continue }
-      profile.dynamicVolumes[volume.config.name] = VolumeAvailability(volume)
+    for volume in hostVolumes(on: id) where profile.volumeIDs[volume.config.name] == volume.config.id {
+      let isWithheld: Bool = withheld.contains(volume.config.id)
+      profile.dynamicVolumes[volume.config.name] = VolumeAvailability(volume, isWithheld: isWithheld)
     }
     return profile
   }
