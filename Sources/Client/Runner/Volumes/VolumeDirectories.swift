@@ -134,8 +134,10 @@ struct VolumeDirectories: Sendable {
   func retire(because reason: FormerCopy.Reason, abandonedAt: WallTime? = nil) throws -> VolumeProgress {
     var progress = VolumeProgress()
     progress.result = VolumeSnapshot()
+    let mirrored: MirrorCopy? = try MirroredImage(existingIn: self)?.dissolve()
+    let isIncomplete: Bool = mirrored?.place == .hidden && mirrored?.disk == .behind
     // Only a file system that is mounted can tell its last write, and give its unused blocks back.
-    if try MirroredImage(existingIn: self)?.dissolve() == true { try image.mount() }
+    if mirrored?.isMounted == true { try image.mount() }
     guard FileTree.status(current) != nil else { return progress }
     let isImage = image.exists
     if let abandonedAt {
@@ -146,7 +148,7 @@ struct VolumeDirectories: Sendable {
     progress.formerPath = "\(home).former-\(last + 1)"
     guard unsafe rename(current, progress.formerPath) == 0 else { throw VolumeFailure(cannot: "rename \(home)") }
     if isImage { VolumeImage(directory: progress.formerPath).detach(shrinking: true) }
-    FormerCopies(in: parent).note(progress.formerPath, reason)
+    FormerCopies(in: parent).note(progress.formerPath, isIncomplete ? .incomplete : reason)
     return progress
   }
 

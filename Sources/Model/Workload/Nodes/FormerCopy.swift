@@ -11,6 +11,8 @@ public struct FormerCopy: Hashable, Sendable {
     case replaced
     /// Its volume has gone to another node.
     case left
+    /// It was a mirror's second copy, and was still being filled. Its file system may be unusable.
+    case incomplete
   }
 
   /// `ID.former-N`, its directory in `host_volumes_dir`.

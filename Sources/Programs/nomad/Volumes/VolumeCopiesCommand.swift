@@ -40,6 +40,7 @@ struct HeldCopy {
         + (copy.expiry.map { "; erased on " + Timestamp(nanoseconds: $0.unixNanoseconds).text.prefix(10) } ?? "")
     case .replaced: "replaced by a restore or a move"
     case .left: "its volume went to another host"
+    case .incomplete: "a mirror's copy that was not complete"
     case nil: ""
     }
   }

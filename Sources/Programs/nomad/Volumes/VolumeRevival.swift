@@ -26,15 +26,16 @@ struct VolumeRevival {
       (copy, nodeID) = (left, origin.volume.nodeID)
       return
     }
-    (copy, origin) = (named, try changes.find(named.volumeID))
+    origin = try changes.find(named.volumeID)
     let wanted: String = changes.call.flags.string(.node)
-    let holders: [NodeView] = try HeldCopy.all(changes.client).filter { $0.copy.name == word }.map(\.node)
-      .filter { wanted.isEmpty || $0.name == wanted || $0.id.hasPrefix(wanted) }
+    let holders: [HeldCopy] = try HeldCopy.all(changes.client).filter { $0.copy.name == word }
+      .filter { wanted.isEmpty || $0.node.name == wanted || $0.node.id.hasPrefix(wanted) }
     guard holders.count == 1 else {
       let problem: String = holders.isEmpty ? "no host has that copy" : "several hosts have such a copy, so add -node"
       throw ClientError(text: problem + "; 'nomad volume copies' lists them")
     }
-    nodeID = holders[0].id
+    copy = holders[0].copy
+    nodeID = holders[0].node.id
   }
 
   /// A node lists a new copy within some seconds.
@@ -48,6 +49,9 @@ struct VolumeRevival {
 
   func run() throws -> Int32 {
     let name: String = changes.call.flags.string(.name)
+    guard copy.reason != .incomplete || !name.isEmpty else {
+      throw ClientError(text: "\(copy.name) is a mirror's copy that was not complete; add -name to look into it")
+    }
     // Jobs use the volume that has the name now.
     let successor: VolumeHistoryView? = try changes.list(in: origin.volume.namespace).volumes.first {
       $0.kind == "dynamic" && origin.precedes($0)

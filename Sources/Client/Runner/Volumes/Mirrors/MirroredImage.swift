@@ -146,10 +146,10 @@ struct MirroredImage: MirrorDevice {
 
   // MARK: Other work on the volume
 
-  /// Leaves an ordinary image in the volume's place, which is then to be set aside. Returns whether it was mounted.
-  func dissolve() throws -> Bool {
+  /// Leaves an ordinary image in the volume's place, which is then to be set aside. Returns its former state.
+  func dissolve() throws -> MirrorCopy {
     let copy: MirrorCopy = try observe()
-    guard copy.place != .nowhere else { return false }
+    guard copy.place != .nowhere else { return copy }
     if copy.isPrimary {
       try killUsers()
       try setGuard(false)
@@ -159,7 +159,7 @@ struct MirroredImage: MirrorDevice {
     try detach()
     try setLineage("")
     if copy.place == .hidden { try setHidden(false) }
-    return copy.isMounted
+    return copy
   }
 
   /// Grows the device below the file system. The mirror follows when the leader tells it the new capacity.
