@@ -11,6 +11,7 @@ struct VolumeChanges {
   private static let pollMilliseconds = 250
   /// How many polls may fail in a row, as during an election.
   private static let failuresMax = 20
+  private static let repetitionsMax: Int = 3
   private static let startTimeout = Interval.minutes(3)
 
   func list(in namespace: String? = nil) throws(ClientError) -> VolumeBackupsView {
@@ -59,8 +60,12 @@ struct VolumeChanges {
     var change = change
     change[.volumeID] = .string(history?.volume.id ?? "")
     let namespace = history?.volume.namespace
-    let reply = try client(in: namespace).put("/v1/volumes/changes", [], change)
-    let id = try client.json(reply).as(VolumeActivityView.self).id
+    func order() throws(ClientError) -> String {
+      try client.json(client(in: namespace).put("/v1/volumes/changes", [], change)).as(VolumeActivityView.self).id
+    }
+    var id: String = try order()
+    // These name a state, so a new leader does only what its predecessor has left undone.
+    var repetitions: Int = ["mirror", "unmirror"].contains(change[.action]?.string) ? Self.repetitionsMax : 0
     var shown = ""
     var polls = 0
     var failures = 0
@@ -86,8 +91,13 @@ struct VolumeChanges {
           show("Done.")
           return []
         }
-        throw ClientError(
-          text: "the leader has changed meanwhile, so it may have taken effect or not; repeat the command")
+        guard repetitions > 0 else {
+          throw ClientError(
+            text: "the leader has changed meanwhile, so it may have taken effect or not; repeat the command")
+        }
+        repetitions -= 1
+        id = try order()
+        continue
       }
       guard activity.failure.isEmpty else { throw ClientError(text: activity.failure.withoutControls()) }
       if activity.hasEnded {
