@@ -21,7 +21,7 @@ import Workload
   @Test mutating func `versions say what they did, and a release has its commit but no values of settings`() throws {
     try scene.job("api", count: 3, version: 1)
     try scene.job("api", count: 3, version: 2, #""Meta":{"nomadd_image":"a@b","password":"hunter2","user":"a"},"#)
-    try scene.job("api", count: 3, version: 3)
+    try scene.job("api", count: 3, version: 3, #""Origin":"revert","#)
     try scene.job("api", count: 3, version: 4, #""Stop":true,"#)
     try scene.job("api", count: 3, version: 5)
     var versions = scene.jobs + scene.versions
@@ -35,6 +35,15 @@ import Workload
         "api | was reverted to version 0 | Changed: build and meta.", "api | was stopped", "api | was started again",
       ])
     #expect(scan.entries.map(\.commit) == ["", "", "", "0123abcd", "", ""])
+  }
+
+  @Test mutating func `a release that equals an earlier one is not told as a rollback`() throws {
+    try scene.job("api", version: 1, #""Meta":{"user":"a"},"#)
+    try scene.job("api", version: 2)
+    var versions = scene.jobs + scene.versions
+    for position in versions.indices { versions[position].jobModifyIndex = versions[position].modifyIndex }
+    scan.add(versions: versions) { _ in nil }
+    #expect(said.first == "api | was released | Changed: meta.")
   }
 
   @Test mutating func `a kill for lack of memory names the limit, and a requested restart is no crash`() {

@@ -55,7 +55,8 @@ public struct TimelineScan: Sendable {
       entry.text = "was scaled \(listed(counts))".trimmed().forTimeline
     case .deploy, .rollback:
       entry.kind = .release
-      let isReturn: Bool = release.number < previous?.version ?? 0 && !changes.isEmpty
+      // A release that happens to equal an earlier one, as when a variable is unset again, is no rollback.
+      let isReturn: Bool = release.kind == .rollback && release.number < previous?.version ?? 0 && !changes.isEmpty
       entry.text = isReturn ? "was reverted to version \(release.number)" : "was released"
       var seen: Set<String> = []
       let texts = changes.map(\.text).filter { seen.insert($0).inserted }

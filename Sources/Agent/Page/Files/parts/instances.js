@@ -20,6 +20,9 @@ const RANK = ['bad', 'warn', 'busy', 'good', 'idle'];
 
 export const hasEnded = allocation => ['complete', 'failed', 'lost'].includes(allocation.ClientStatus);
 const isCurrent = allocation => allocation.DesiredStatus === 'run' ? !allocation.NextAllocation : !hasEnded(allocation);
+/** The step of an earlier release, such as its migration, is never stopped, because it has ended by itself. */
+const isSuperseded = (allocation, all) => allocation.ClientStatus === 'complete' &&
+  all.some(other => other.Name === allocation.Name && other.CreateIndex > allocation.CreateIndex);
 export const lastEvent = task => task.Events?.at(-1);
 
 /** A task's state as `[tone, word]`. */
@@ -60,7 +63,10 @@ function tasks(allocation) {
 }
 
 const VIEWS = {
-  '': {text: 'Current', test: isCurrent, filter: 'DesiredStatus == "run" and NextAllocation == ""'},
+  '': {
+    text: 'Current', test: (each, _, all) => isCurrent(each) && !isSuperseded(each, all),
+    filter: 'DesiredStatus == "run" and NextAllocation == ""',
+  },
   pending: {text: 'Pending', test: each => each.ClientStatus === 'pending', filter: 'ClientStatus == "pending"'},
   failed: {
     text: 'Failed or lost', test: each => ['failed', 'lost'].includes(each.ClientStatus),

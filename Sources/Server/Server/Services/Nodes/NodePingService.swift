@@ -86,7 +86,9 @@ struct NodePingService: Service {
     contact.misses += 1
     contacts[id] = contact
     guard contact.misses >= Self.missesUntilSilent, node.unresponsiveSince == nil else { return }
-    if !mayBeFailingOver(node, contact, core) { record(NodeEvent.stoppedAnswering, of: id, &core, &effects) }
+    guard !mayBeFailingOver(node, contact, core) else { return }
+    // The history tells when the silence began, and not when it became certain.
+    record(NodeEvent.stoppedAnswering, of: id, ago: core.now.instant - contact.since, &core, &effects)
   }
 
   /// A healthy node misses pings too if its server is lost, until its next heartbeat connects it to another server.
@@ -100,8 +102,10 @@ struct NodePingService: Service {
     return core.now.instant - contact.since < longestTTL + Self.serverFailoverTime
   }
 
-  private func record(_ message: String, of id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
-    let event = NodeEvent(message, at: core.now.wall)
+  private func record(
+    _ message: String, of id: NodeID, ago: Interval = .zero, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    let event = NodeEvent(message, at: core.now.wall - ago)
     core.proposeInternal(StateMessage.upsertNodeEvents([id: [event]], write: core.leaderWriteOptions), &effects)
   }
 }
