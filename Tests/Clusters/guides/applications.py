@@ -1,4 +1,4 @@
-"""The blocks of recipes.md that `hosting.py` leaves, and the examples of the pages that `reference.py` writes.
+"""The recipes for cron jobs and registries that `hosting.py` leaves, and the examples that `reference.py` writes.
 
 One agent plays all nodes. It becomes a new host by losing the database and its state as a client.
 """
@@ -8,7 +8,7 @@ import re
 import shutil
 import subprocess
 
-from guides import hosting, reference
+from guides import hosting, reading, reference
 from guides.database import CLIENT, await_database, make_images
 from guides.recipes import pages
 from harness import Failure, Steps, eventually, expect, expect_in, in_turn, marks, sandbox, wait
@@ -17,7 +17,8 @@ from harness.secure import SecureServer
 from jobs.engines import registry
 from monitoring.page.cluster import running
 
-PAGE = "exec.md"
+RECIPES = (("exec.md", "Run a cron job"), ("exec.md", "Dump a database every night"),
+           ("jobs.md", "Pull from a private registry"), ("jobs.md", "Give the login to one job only"))
 
 STEPS = Steps()
 
@@ -43,7 +44,7 @@ class Site:
             raise Failure(f"`{lines}` ended with {result.returncode}: {result.stdout}")
         return result.stdout
 
-    def play(self, start, values=None, page=PAGE):
+    def play(self, start, values=None, page="exec.md"):
         """Runs a block, which is a job or commands. `values` replace the page's examples."""
         block = pages.block(page, start)
         text = block.fill(block.text, {"client2": "one", "client3": "one"} | (values or {}))
@@ -89,9 +90,9 @@ def private_registry(site):
     (site.home / "bin").mkdir()
     registry.Registry(site.home)
     (site.home / "password.txt").write_text(registry.PASSWORD)
-    site.play("nomad var put", {"deploy": registry.USER})
+    site.play("nomad var put", {"deploy": registry.USER}, "jobs.md")
     site.play('job "private"', {'"registry.example.com/shop:1"':
-                                f'"{registry.PRIVATE}/shop:1"\nargs = ["busybox", "sleep", "1000"]'})
+                                f'"{registry.PRIVATE}/shop:1"\nargs = ["busybox", "sleep", "1000"]'}, "jobs.md")
     wait("the private image", lambda: running(site.server, "private"), 120, 1)
     environment = site.shell("nomad alloc exec -job private busybox env")
     expect(("NOMAD_JOB_ID=private" in environment, f"={registry.PASSWORD}" in environment), (True, False))
@@ -121,7 +122,7 @@ def dump_and_restore(site):
 @STEPS.add
 def every_block_was_run(_):
     played = pages.claimed | set(hosting.BLOCKS.values())
-    expect([each.place for each in pages.blocks(PAGE) if each not in played], [])
+    expect([each.place for recipe in RECIPES for each in reading.section(*recipe) if each not in played], [])
 
 
 @marks.docker

@@ -62,11 +62,11 @@ BLOCKS = {name: pages.block(f"{page}.md", start) for page, starts in {
         proxy_init="nomad ingress init…-trusted-proxy", wildcard="nomad var put -namespace", own="nomad var put -force",
         maintenance="name: maintenance", closing="$ nomad deploy maintenance", opening="$ nomad remove",
         job='job "shop"', job_deploy="$ nomad deploy shop.nomad.hcl"),
-    "network": dict(game="services:", published="$ nomad deploy", port='port "game"'),
-    "separation": dict(allow="services:", calls="$ nomad exec", closed='job "shop"',
-                       customer="nomad namespace apply", ada="$ export NOMAD_NAMESPACE"),
-    "recipes": dict(reports='job "reports"', forced="$ nomad job run reports",
-                    registry="docker --config", worker="services:"),
+    "network": dict(game="services:\n  game", published="$ nomad deploy", port='port "game"',
+                    allow="services:\n  api", calls="$ nomad exec", closed='job "shop"',
+                    customer="nomad namespace apply", ada="$ export NOMAD_NAMESPACE"),
+    "exec": dict(reports='job "reports"', forced="$ nomad job run reports"),
+    "jobs": dict(registry="docker --config", worker="services:"),
 }.items() for name, start in starts.items()}
 BLOCKS["init"] = pages.blocks("hosting.md")[0]
 

@@ -205,7 +205,7 @@ def a_migration_runs_first_and_its_failure_costs_nothing(site):
 @STEPS.add
 def a_release_with_a_worker_a_check_and_limits_loses_no_request(site):
     worker, started = section("compose.md", "Add a background worker")
-    check, released = section("releases.md", "Zero-downtime releases and health checks")
+    check, released = section("releases.md", "Zero-downtime releases, health checks and migrations")
     limits, noted = section("compose.md", "Set memory and CPU limits")
     site.add(worker, check, limits)
     # The three pages show parts of one release.
@@ -224,7 +224,7 @@ def a_release_with_a_worker_a_check_and_limits_loses_no_request(site):
 
 @STEPS.add
 def commands_a_shell_and_a_port(site):
-    site.play(*section("exec.md", "Run a command, open a shell or reach the database"))
+    site.play(*section("exec.md", "Run one-off and scheduled commands"))
     expect_in(site.play(*section("exec.md", "Open a shell"), answer="cat /edition\n"), "three")
     for block in section("exec.md", "Run a one-off command or a console"):
         expect_in(site.play(block), "a fresh copy has run")

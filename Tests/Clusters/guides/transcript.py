@@ -1,4 +1,4 @@
-"""The transcripts of docs/guide/jobs.md and preparation.md, played in their order on a development agent."""
+"""The transcripts of docs/guide/jobs.md and releases.md that need no container, played on a development agent."""
 import os
 import pathlib
 import subprocess
@@ -24,11 +24,13 @@ def test_transcript(options):
             raise Failure(f"`{command}` ended with {done.returncode}")
         return done.stdout
 
-    job, *transcripts, unplaced = pages.blocks("jobs.md")
+    blocks = pages.blocks("jobs.md")
+    first_with_containers = reading.section("jobs.md", "Run containers and services")[0]
+    job, *transcripts, unplaced = blocks[:blocks.index(first_with_containers)]
     file.write_text(job.text)
     for block in transcripts:
         reading.play(block, run, int("has failed" in block.text))
-    template, refusal = pages.blocks("releases.md")
+    template, refusal = reading.section("releases.md", "What a release checks first")
     file.write_text(job.text.replace("env {", template.text + "\nenv {"))
     reading.play(refusal, run, 1)
     file.write_text(job.text)
