@@ -19,7 +19,7 @@ body:
     attributes:
       label: Version
       description: nomadd prints it when it starts. For a build of your own, give the commit.
-      placeholder: nomadd 0.2.90
+      placeholder: nomadd 0.3.0
     validations:
       required: true
   - type: input

@@ -184,5 +184,5 @@ private struct PolicyReader {
 
 private func hint(_ word: String, _ known: [String]) -> String {
   if let near = Spelling.nearest(to: word, among: known) { return "did you mean \(near)?" }
-  return known.count > 10 ? "docs/guide/access.md lists them" : "write one of \(known.joined(separator: ", "))"
+  return known.count > 10 ? "docs/reference/acl.md lists them" : "write one of \(known.joined(separator: ", "))"
 }
