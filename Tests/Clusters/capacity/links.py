@@ -35,15 +35,24 @@ def compare(site, what, taken):
     expect(min(taken, site.plain_seconds) > BYTES / 12_500_000, True)
 
 
+def read_file(site):
+    path = f"/v1/client/fs/cat/{site.running('db')[0]['ID']}?path=alloc/data/file"
+    taken = seconds(site.nomad, f"operator api '{path}' >read")
+    expect((site.one.root / "read").read_bytes() == site.content, True)
+    return taken
+
+
 @STEPS.add
 def plain_tcp(site):
-    # The second host is near only now.
     site.push_seconds = push(site, site.laptop)
-    cable.lengthen(site.two, ROUND_TRIP)
     site.directory_before = site.create("db", "two")
     site.content = os.urandom(BYTES)
     (site.directory_before / "file").write_bytes(site.content)
     site.run("db", "exec busybox httpd -fp 8001 -h /data")
+    os.link(site.directory_before / "file", site.two.data / "alloc" / site.running("db")[0]["ID"] / "alloc/data/file")
+    # The connection to the second host has measured a short round trip before its link becomes long.
+    read_file(site)
+    cable.lengthen(site.two, ROUND_TRIP)
     site.two.run(f"busybox httpd -p 8000 -h {site.directory_before} </dev/null >/dev/null 2>&1")
     site.plain_seconds = seconds(site.one.run, f"busybox wget -qO /dev/null {site.two.address}:8000/file")
     print(f"plain TCP: {BYTES / site.plain_seconds / 1e6:.1f} MB/s")
@@ -51,11 +60,7 @@ def plain_tcp(site):
 
 @STEPS.add
 def a_file_through_the_server(site):
-    allocation = site.running("db")[0]["ID"]
-    os.link(site.directory_before / "file", site.two.data / "alloc" / allocation / "alloc/data/file")
-    read = f"operator api '/v1/client/fs/cat/{allocation}?path=alloc/data/file' >read"
-    compare(site, "a file", seconds(site.nomad, read))
-    expect((site.one.root / "read").read_bytes() == site.content, True)
+    compare(site, "a file, after the link has become long", read_file(site))
 
 
 @STEPS.add

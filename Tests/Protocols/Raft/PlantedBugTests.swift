@@ -6,8 +6,7 @@ import Testing
 @testable import RaftSimulator
 
 /// Checks the checkers: they must find each classic bug when it is planted on purpose. The search starts at a seed that
-/// finds the bug (docs/internals/testing.md has them), to keep the suite
-/// short.
+/// finds the bug, to keep the suite short.
 @Suite struct PlantedBugTests {
   static let seeds: [PlantedBug: UInt64] = [
     .voteNotPersisted: 1, .voteIgnoresLog: 7, .oldTermCommittedByCounting: 1, .twoConfigurationChanges: 1,
