@@ -27,13 +27,14 @@ markdown_extensions:
 nav:
   - Start:
       - Overview: README.md
+      - docs/guide/secret.md
       - docs/guide/one-server.md
-      - Concepts and glossary: docs/guide/concepts.md
       - docs/guide/requirements.md
       - docs/guide/install.md
+      - Concepts and glossary: docs/guide/concepts.md
       - Tutorial: docs/guide/tutorial.md
-      - docs/guide/remote.md
       - docs/guide/deploy.md
+      - docs/guide/remote.md
       - docs/guide/known-issues.md
       - CHANGELOG.md
   - Run applications:
@@ -50,7 +51,6 @@ nav:
       - docs/guide/consul.md
   - Operate:
       - docs/guide/troubleshooting.md
-      - docs/guide/secret.md
       - docs/guide/form.md
       - docs/guide/observe.md
       - docs/guide/logs.md

@@ -75,7 +75,7 @@ CONTAINER_KEYS = """
     args: The arguments after `command`. No shell reads them.
     entrypoint: Replaces the image's `ENTRYPOINT`.
     ports: The labels of the group's ports to publish.
-    auth: The login for a [private registry](../guide/exec.md#pull-from-a-private-registry).
+    auth: The login for a [private registry](../guide/jobs.md#pull-from-a-private-registry).
     auth_soft_fail: Pulls without a login if the credential helper fails.
     force_pull: Pulls at every start, and fails if that fails.
     image_pull_timeout: How long a pull may take, such as `"10m"`.
@@ -87,7 +87,7 @@ CONTAINER_KEYS = """
     network_mode: Such as `"host"`. Leave it out if the group's network has the mode `bridge`.
     hostname: The container's host name.
     extra_hosts: Entries for `/etc/hosts`, as `"NAME:ADDRESS"`.
-    dns_servers: Name servers. With them, the task does not [find services by name](../guide/network.md#find-services-by-name).
+    dns_servers: Name servers. With them, the task does not [find services by name](../guide/network.md#names).
     labels: The container's labels.
     logging: The engine's [log driver](drivers.md#container-logs) and its options.
     work_dir working_dir: The working directory.
@@ -220,7 +220,7 @@ VARIABLES = """
     NOMAD_TOKEN_<name>: The token of a named `identity` with `env = true`.
     CSI_ENDPOINT: The socket on which a CSI plugin must listen.
     CONSUL_TOKEN CONSUL_HTTP_TOKEN: With [an identity for Consul](../guide/consul.md#workload-identities), its token.
-    VAULT_TOKEN VAULT_NAMESPACE: With a [`vault` block](../guide/consul.md#use-secrets-from-vault), its token and namespace."""
+    VAULT_TOKEN VAULT_NAMESPACE: With a [`vault` block](consul.md#tokens), its token and namespace."""
 
 
 def variable_names():
@@ -367,7 +367,8 @@ Write these as `${{attr.cpu.arch}}`. An attribute is absent if the host does not
 
 {described("attribute", attribute_names(), ATTRIBUTES)}
 
-In [a cloud](../guide/secret.md#run-in-a-cloud), a node also has Nomad's `platform.*` and `unique.platform.*` attributes.
+In [a cloud](../guide/secret.md#run-in-a-cloud), a node also has Nomad's `platform.*` and `unique.platform.*`
+attributes.
 
 With Podman, each `driver.docker` attribute also exists as `driver.podman`. A node has further attributes that the
 agents use among themselves, such as those with `nomadd` in their names.
