@@ -80,6 +80,29 @@ import Workload
     #expect(player.machine.services.offered.count == 1)
   }
 
+  @Test(arguments: [("true", 1, 0, false), ("true", 2, 0, true), ("true", 1, 1, true), ("", 1, 0, true)])
+  func `a stop waits for other hosts only if their calls can go elsewhere`(
+    isCompose: String, count: Int64, canary: Int64, waits: Bool
+  ) throws {
+    var rules = AllocationRules()
+    rules.shutdownDelayMin = .seconds(2)
+    var allocation = TestAllocation(group: [
+      ("Services", [["Name": "web", "Provider": "nomad"]]), ("Meta", ["nomadd_ready": .text(isCompose)]),
+      ("Count", .number(count)), ("Update", ["Canary": .number(canary)]),
+    ])
+    var player = try AllocationPlayer(allocation, rules: rules)
+    player.report("main", .started)
+    player.context.isInCatalog = true
+    allocation.desiredStatus = "stop"
+    allocation.index = 11
+    try player.update(allocation)
+    player.context.isInCatalog = false
+    player.advance()
+    #expect(player.take().contains("stop main 5s") == !waits)
+    player.wait(.seconds(2))
+    #expect(player.take().contains("stop main 5s") == waits)
+  }
+
   @Test func `a check that flaps is reported once, and a restarted agent remembers that`() throws {
     var player = try AllocationPlayer(allocation())
     player.report("main", .started)

@@ -292,7 +292,9 @@ extension AllocationMachine {
     } else {
       ending.isDeregistered = true
       ending.startsAt += now - since
-      if ending.deregisteringSince.take() != nil {
+      // Callers of a Compose service whose only instance stops first have no other to turn to.
+      let stopsFirst: Bool = group.releaseRules != nil && group.count == 1 && group.update?.canary ?? 0 == 0
+      if ending.deregisteringSince.take() != nil, !stopsFirst {
         ending.startsAt = max(ending.startsAt, now + rules.shutdownDelayMin)
       }
     }
