@@ -13,6 +13,8 @@ from monitoring.page.browser import Browser
 from .hosts import CREDENTIALS, PASSWORD, Site, await_growth, holding, listing
 
 STEPS = Steps()
+# The page shows an outcome only after the work, which can be a dozen runs of restic, behind those of other work.
+WORK_SECONDS = 300
 
 
 @STEPS.add
@@ -26,14 +28,13 @@ def web_ui(site):
     browser.audit()
     snapshot = site.history("db")["Snapshots"][0]["ID"][:8]
     browser.act("Restore", f"nomad volume restore -snapshot={snapshot} -node=two {volume[:8]}")
-    browser.sees("The former copy stays")
+    browser.sees("The former copy stays", seconds=WORK_SECONDS)
     for node in ("one", "two"):
         browser.act("Move", f"nomad volume move {volume[:8]} {node}")
-        browser.sees(f"The volume db is on {node}.")
+        browser.sees(f"The volume db is on {node}.", seconds=WORK_SECONDS)
     browser.act("Back up now", f"nomad volume backup now {volume[:8]}")
-    browser.sees("is saved")
+    browser.sees("is saved", seconds=WORK_SECONDS)
     browser.driver.quit()
-    site.two.run("rm -r /var/lib/nomadd/host_volumes/*.former-*")
 
 
 @STEPS.add
@@ -133,6 +134,7 @@ def static_volume(site):
 @STEPS.add
 def lost_host(site):
     former = site.directory("db")
+    site.two.run("rm -rf /var/lib/nomadd/host_volumes/*.former-*")
     site.two.kill()
     site.says("Volume db: Its host is down.", "before the host went down", "nomad volume restore -node HOST")
     site.says("Bring two back. If it is lost and the volume has a backup")

@@ -97,8 +97,8 @@ class Browser:
 
         return eventually(guarded, seconds, pause=0.1)
 
-    def sees(self, *parts, scope="body"):
-        self.until(lambda: expect_in(self.text(scope), *parts))
+    def sees(self, *parts, scope="body", seconds=40):
+        self.until(lambda: expect_in(self.text(scope), *parts), seconds)
 
     def misses(self, part, scope="body"):
         wait(f"{part!r} to go", lambda: part not in self.text(scope), 40)
