@@ -159,6 +159,10 @@ def a_migration_runs_again_when_its_release_returns_after_a_rollback(site):
     expect_in(release(2), "nothing has changed")
     site.run("nomad rollback -yes notes")
     expect(site.run("nomad exec notes app cat /data/runs").split(), ["1", "2", "2"])
+    # The same holds for an earlier release that is deployed again.
+    release(3)
+    release(1)
+    expect(site.run("nomad exec notes app cat /data/runs").split(), ["1", "2", "2", "3", "1"])
     site.run("nomad remove -yes notes")
 
 

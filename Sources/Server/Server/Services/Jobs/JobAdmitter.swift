@@ -310,19 +310,19 @@ struct JobAdmitter: Sendable {
     } catch {
       throw JobRejection("cannot read the pushed images: \(RequestError(error).sentence)")
     }
-    repeatRolledBackSteps(of: &job)
+    repeatReturningSteps(of: &job)
     return (job, stored, warnings)
   }
 
-  /// Has a step run again if its release returns after a rollback, since its work may have been undone by hand.
-  private func repeatRolledBackSteps(of job: inout JobDefinition) {
+  /// Has a step run again if its release is submitted anew after another, which may have undone its work.
+  private func repeatReturningSteps(of job: inout JobDefinition) {
     // A job that cannot be read is refused when it is drafted.
     guard let stored = state.job(job.key), !stored.specification.order.isEmpty, var next = try? Job(job) else { return }
     (next.createIndex, next.version) = (stored.createIndex, stored.version &+ 1)
     let allocations = state.allocations(of: job.key)
     let present = allocations.standing(for: stored)
     let returning = allocations.standing(for: next).filter { run in
-      run.isStep && present.contains { $0.name == run.name && $0.createIndex < run.createIndex }
+      run.isStep && present.contains { $0.name == run.name && $0.id != run.id }
     }
     // A mark with the new version's own number would make that a restart.
     if !returning.isEmpty { job.markRestart(of: Set(returning.map(\.groupName)), as: stored.version) }
