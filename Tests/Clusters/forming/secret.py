@@ -77,7 +77,8 @@ def test_three_servers_from_the_same_user_data(options):
     for server in servers[:0:-1]:
         server.run(user_data(secret, known.address))
     # The ACLs are closed before there is a leader too.
-    expect_in(servers[1].attempt("nomad status")[1], "of 3")
+    forming = servers[1].attempt("nomad status")[1]
+    expect(("of 3" in forming, "reaches every job" in forming), (True, False))
     expect(servers[1].attempt("NOMAD_TOKEN=' ' nomad acl bootstrap")[0], 1)
     known.run(user_data(secret, known.address))
     known.await_cluster(servers, [client])

@@ -74,7 +74,10 @@ enum OverviewReads {
     overview.add(diagnostics: RebootService.diagnostics(in: state, rights: rights))
     if readsJobs { overview.notes += SpreadPlan.notes(in: state, rights: rights) }
     overview.notes += MirrorSet.notes(in: state, voters: cluster.voters, rights: rights)
-    if query.configuration.privateNetwork != nil { SeparationService.complete(&overview, from: state, rights: rights) }
+    // The first leader closes the network, so it only looks open before there is one.
+    if query.configuration.privateNetwork != nil, cluster.state != .forming {
+      SeparationService.complete(&overview, from: state, rights: rights)
+    }
     if ingress != nil {
       // Until the issuer has written a heartbeat that can be read, its report describes nothing.
       let items = (try? state.decrypted(IngressObservations.heartbeatVariable))?.items
