@@ -128,22 +128,35 @@ import Testing
     ("maintenance:on", "deploy maintenance.yaml"), ("maintenance:off", "remove -yes maintenance"),
     ("app maintenance", "deploy maintenance.yaml"), ("config:set A=b -a blog", "env set blog A=b"),
     ("config set A=b", "env set A=b"), ("config:unset A", "env unset A"), ("config:get A", "env -reveal"),
-    ("ps:scale web=2", "scale web=2"), ("ps:restart", "restart"), ("run bash", "exec -new bash"),
+    ("ps:scale web=2", "scale web=2"), ("ps:restart", "restart"), ("run bash", "exec -new web bash"),
     ("releases:rollback v1", "rollback v1"), ("secrets", "env"), ("secrets print", "env -reveal"),
     ("redeploy", "deploy"), ("addons:create x", "deploy"), ("scheduler", "deploy"), ("cron", "deploy"),
     ("pg:backups", "volume backup status"), ("pg:backups:capture", "volume backup now"), ("pg:psql", "exec db psql"),
     ("apps:destroy blog", "remove blog"), ("env push", "deploy"), ("env shop set A=b", "env set shop A=b"),
     ("config -a blog", "env blog"), ("run -a blog -- echo hi", "exec -new blog -- echo hi"),
     ("env get A -a blog", "env -reveal blog"), ("run bash -a blog", "exec -new blog bash"),
+    ("app exec --reuse hostname", "exec web hostname"), ("ps:exec", "exec web sh"),
+    ("run db psql", "exec -new db psql"),
+    ("releases:info v2", "history -since 30d"), ("env:set A=b", "env set A=b"), ("accessory reboot db", "restart db"),
   ]
 
   @Test(arguments: herokuLines) func `the words of Heroku and Kamal get our line`(line: String, ours: String) {
     check(line, .answers("nomad " + ours))
   }
 
+  @Test func `the line for a further domain keeps the present ones`() {
+    check("domains:add a.test", .answers(#""nomad deploy -host a.test""#))
+    let route: JSONValue = [
+      "Name": "web", "Tags": ["traefik.enable=true", "traefik.http.routers.r.rule=Host(`b.test`)"],
+    ]
+    agent.answers["/v1/job/shop"] = ["ID": "shop", "TaskGroups": [["Name": "web", "Services": [route]]]]
+    check("domains:add a.test", .answers(#""nomad deploy -host a.test -host b.test""#))
+  }
+
   @Test func `some of their spellings just work`() {
     agent.answers["/v1/job/shop/versions?diffs=false"] = ["Versions": []]
     check("rollback v1", .asks("/v1/job/shop/revert", #""JobVersion":1"#))
+    check("logs --dyno=db --num 3", .asks("per_page=3", "group=db"))
     check("logs --tail -a blog", .asks("per_page=10", "job=blog"))
     #expect(agent.errors.contains("nomad logs -f blog"))
     check("apps:destroy blog --confirm blog", .answers(#""nomad remove blog""#))

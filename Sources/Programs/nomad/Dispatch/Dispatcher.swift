@@ -72,10 +72,12 @@ struct Dispatcher {
 
   /// Our command line for one of Docker, Compose, Heroku or Kamal.
   private func foreignMeaning(of arguments: [String]) -> String? {
+    // What cannot be found out leaves a placeholder in the line, or is asked for when the line is typed.
+    let call: Invocation? = commands.first.flatMap { silentInvocation($0, []) }
     let words = ForeignCommand.meaning(of: arguments, self) {
-      // Without a name the line has a placeholder.
-      guard let command = commands.first, let call = silentInvocation(command, []) else { return nil }
-      return try? FolderApplication.name(call)
+      call.flatMap { try? FolderApplication.name($0) }
+    } running: { name in
+      try? call?.client()?.withShortTimeouts.getIfPresent("/v1/job/" + name.percentEncoded(), as: JobView.self)
     }
     return words.map { (["nomad"] + $0).map(\.shellQuoted).joined(separator: " ") }
   }

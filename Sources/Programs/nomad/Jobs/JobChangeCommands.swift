@@ -307,7 +307,7 @@ enum JobChangeCommands {
       job.parentID.isEmpty, !job.scheduledGroups.isEmpty
     {
       let run: ScheduledRun = ScheduledRun(job: job, group: call.arguments.dropFirst().first, client: client)
-      return call.attempt("Error starting the run") { try run.start(call) }
+      return call.attempt("Error starting the run") { try run.start(call, detaches: call.flags.bool(.detach)) }
     }
     guard call.arguments.count == 1 else { return call.failWithUsage(usage) }
     guard let match = JobLookup.find(call.arguments[0], client, call, .periodic) else { return 1 }

@@ -8,13 +8,13 @@ struct ScheduledRun {
   let group: String?
   let client: APIClient
 
-  /// Returns 0 only if the run has succeeded, or with `-detach` if it was launched.
-  func start(_ call: Invocation) throws -> Int32 {
+  /// Returns 0 only if the run has succeeded, or if it was launched and the command `detaches`.
+  func start(_ call: Invocation, detaches: Bool) throws -> Int32 {
     let path: String = "/v1/job/\(job.id.percentEncoded())/periodic/force"
     let reply = try client.json(client.put(path, group.map { [("group", $0)] } ?? [])).as(WriteReplyView.self)
     let id: String = try client.get("/v1/evaluation/" + reply.evalID, as: EvaluationView.self).jobID
     call.console.print("==> Started \(id.withoutControls()). It goes on if this command ends.")
-    guard !call.flags.bool(.detach) else { return 0 }
+    guard !detaches else { return 0 }
     var output: ReleaseOutput = ReleaseOutput(client, call.console)
     while true {
       let state: ReleaseState = try ReleaseState(of: id, client)
@@ -33,6 +33,17 @@ struct ScheduledRun {
       }
       call.system.pause(200)
     }
+  }
+}
+
+extension ScheduledRun {
+  /// Nil unless the command line names one service with a schedule, and nothing else.
+  init?(of subject: Subject, _ call: Invocation) throws {
+    let path: String = "/v1/job/" + subject.application.percentEncoded()
+    guard subject.words.count == 1, let client: APIClient = call.client(),
+      let job: JobView = try client.getIfPresent(path, as: JobView.self), job.scheduledGroups.contains(subject.words[0])
+    else { return nil }
+    self.init(job: job, group: subject.words[0], client: client)
   }
 }
 

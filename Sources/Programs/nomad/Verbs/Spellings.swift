@@ -1,5 +1,6 @@
 import Base
 import Flags
+import IngressRecords
 
 /// How Docker, Compose, Heroku and Kamal spell the options of one verb. Each would otherwise be an error.
 struct Spellings {
@@ -63,19 +64,22 @@ enum ForeignCommand {
 
   private static let meanings: KeyValuePairs<[String], [String]> = [
     ["up", "boot", "start", "unpause", "build", "redeploy", "release", "apply"]: ["deploy"],
+    ["container:push", "container:release"]: ["deploy"], ["reboot"]: ["restart"], ["whoami"]: ["acl", "token", "self"],
     ["pull"]: ["deploy", "-pull"], ["config"]: ["deploy", "-dry-run"], ["down", "kill", "pause"]: ["stop"],
     ["rm", "delete", "destroy"]: ["remove"], ["ps", "ls", "list", "details", "containers"]: ["status"],
     ["log", "tail"]: ["logs"], ["attach"]: ["logs", "-f"], ["revert", "undo"]: ["rollback"],
     ["events", "audit"]: ["history"], ["run"]: ["exec", "-new"], shells: ["exec"], ["port"]: ["port-forward"],
-    ["top", "stats"]: ["job", "usage"], ["images"]: ["image", "list"],
+    ["top", "stats"]: ["job", "usage"], ["images", "builds"]: ["image", "list"],
     ["apps", "info", "version"]: ["status"], ["create"]: ["deploy"], ["open", "dashboard"]: ["ui"],
     ["releases"]: ["job", "history"], ["domains", "certs", "proxy"]: ["ingress", "status"],
     ["domains:add"]: ["deploy", "-host"], ["secret", "secrets"]: ["env"],
     ["config:get", "secrets:print", "secrets:get"]: ["env", "-reveal"],
     ["config:set", "config:add", "config:edit", "secrets:set"]: ["env", "set"],
     ["config:unset", "config:remove", "secrets:unset"]: ["env", "unset"], ["secrets:list"]: ["env"],
-    ["pg:backups", "backups"]: ["volume", "backup", "status"], ["pg:backups:capture"]: ["volume", "backup", "now"],
-    ["pg:backups:schedule"]: ["volume", "backup", "enable"], ["pg:backups:restore"]: ["volume", "restore"],
+    ["pg:backups", "backups"]: ["volume", "backup", "status"],
+    ["pg:backups:capture", "backups:capture"]: ["volume", "backup", "now"],
+    ["pg:backups:schedule", "backups:schedule"]: ["volume", "backup", "enable"],
+    ["pg:backups:restore", "backups:restore"]: ["volume", "restore"],
     ["access", "members"]: ["acl", "token", "list"], ["access:add", "members:add"]: ["acl", "invite"],
   ]
   /// What is no command here, but a part of the Compose file.
@@ -85,7 +89,10 @@ enum ForeignCommand {
       "A database, a cache or a task with x-schedule is a service in compose.yaml. Add it, and run: nomad deploy",
     ["maintenance:off", "live"]: "To take the maintenance page away, run: nomad remove -yes maintenance",
     ["maintenance"]:
-      "Save the page of docs/guide/hosting.md as maintenance.yaml, and run: nomad deploy maintenance.yaml",
+      "Save maintenance.yaml from /usr/share/doc/nomadd/docs/guide/hosting.md, and run: nomad deploy maintenance.yaml",
+    ["releases:info", "releases:output"]: "To see what each release has changed, run: nomad history -since 30d",
+    ["ps:type", "ps:resize"]: "Set mem_limit or cpus for the service in compose.yaml, and run: nomad deploy",
+    ["pg:backups:download"]: "For a dump of the service db, run: nomad exec db pg_dump -U postgres >dump.sql",
     ["pg", "psql"]: "For a database in the service db, run: nomad exec db psql -U postgres",
     ["redis"]: "For Redis in the service redis, run: nomad exec redis redis-cli",
     ["fork", "pipelines", "reviewapps"]: "To make a copy, run: nomad deploy -name COPY -from APPLICATION -host NAME",
@@ -97,8 +104,8 @@ enum ForeignCommand {
   /// The longest start of `TOPIC:COMMAND` that a table has, or else the word that is to be tried as ours.
   private static func entry(for word: String) -> String {
     let parts: [String] = word.split(separator: ":").map(String.init)
-    if parts.count == 2, topics.contains(parts[0]) { return parts[1] }
     let known: [String] = meanings.flatMap(\.key) + recipes.flatMap(\.key)
+    if parts.count == 2, topics.contains(parts[0]), !known.contains(word) { return parts[1] }
     return parts.indices.map { parts[...$0].joined(separator: ":") }.last(where: known.contains) ?? word
   }
 
@@ -117,10 +124,13 @@ enum ForeignCommand {
     return takeCommand(from: &rest).flatMap { word in recipes.first { $0.key.contains(word) }?.value }
   }
 
-  private static let shells = ["shell", "console", "ssh", "bash", "sh"]
+  private static let shells = ["shell", "console", "ssh", "bash", "sh", "ps:exec"]
 
-  /// The words to type after `nomad`; nil if `typed` is no such command. `folder` is the folder's application.
-  static func meaning(of typed: [String], _ dispatcher: Dispatcher, folder: () -> String?) -> [String]? {
+  /// The words to type after `nomad`; nil if `typed` is no such command. `folder` is the folder's application, and
+  /// `running` finds an application in the cluster.
+  static func meaning(
+    of typed: [String], _ dispatcher: Dispatcher, folder: () -> String?, running: (String) -> JobView?
+  ) -> [String]? {
     var rest = typed.drop(while: prefixes.contains)
     // Compose takes its files and its project before the command.
     var leading: [String] = []
@@ -129,7 +139,7 @@ enum ForeignCommand {
       rest = rest.dropFirst(2)
     }
     guard let word = takeCommand(from: &rest) ?? (typed == ["compose"] ? "up" : nil) else { return nil }
-    var line = meanings.first { $0.key.contains(word) }?.value ?? [word]
+    var line = meanings.first { $0.key.contains(word) }?.value ?? word.split(separator: ":").map(String.init)
     if word == "down", rest.contains(where: ["-v", "--volumes"].contains) { line = ["remove"] }
     if let index: Int = rest.firstIndex(of: "--confirm") { rest = rest[..<index] + rest[index...].dropFirst(2) }
     // Heroku's option may follow the command that is to run, unless `--` precedes that.
@@ -152,12 +162,23 @@ enum ForeignCommand {
       options.contains { $0.name == words[0].drop { $0 == "-" }.prefix { $0 != "=" } }
     }.flatMap { $0 }
     if line.contains("-reveal") { return line + parts.files }
-    if word == "domains:add" { return line + [parts.arguments.first ?? "NAME", "-host", "PRESENT_NAME"] }
+    if word == "domains:add" {
+      let tags: [String] = (parts.files.first ?? folder()).flatMap(running)?.routeTags ?? []
+      let present: [String] = Set(tags.flatMap(TraefikTags.hostNames)).sorted()
+      return line + [parts.arguments.first ?? "NAME"] + present.flatMap { ["-host", $0] }
+    }
     // A release is always of the whole application.
     guard command.takesApplication else { return line + parts.files }
     let project = leading.firstIndex(where: ["-p", "--project-name"].contains).map { leading[$0 + 1] }
     // Without a name, our `status` is about the whole cluster.
     let application = project ?? parts.files.first ?? (word == "ps" && parts.arguments.isEmpty ? folder() : nil)
-    return line + (application.map { [$0] } ?? []) + parts.arguments + (shells.contains(word) ? ["sh"] : [])
+    var arguments: [String] = parts.arguments + (shells.contains(word) ? ["sh"] : [])
+    // Heroku and Kamal run a command in the web application unless they are told otherwise.
+    if line.first == "exec", let groups: [TaskGroupView] = (application ?? folder()).flatMap(running)?.taskGroups,
+      groups.count > 1, !groups.contains(where: { $0.name == arguments.first })
+    {
+      arguments.insert(groups.contains { $0.name == "web" } ? "web" : "SERVICE", at: 0)
+    }
+    return line + (application.map { [$0] } ?? []) + arguments
   }
 }

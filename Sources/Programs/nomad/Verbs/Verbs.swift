@@ -38,8 +38,9 @@ enum Verbs {
       ], help: "With the ID of an instance, or -job, it shows one stream of one task, as Nomad does.",
       essentials: [.f, .n, .since, .grep, .json], options: job.ownOptions,
       spellings: Spellings(
-        renamed: ["follow": "f", "tf": "f", "ft": "f", "tail": "n", "lines": "n", "g": "grep", "s": "since"],
-        implied: ["t", "timestamps"]),
+        renamed: [
+          "follow": "f", "tf": "f", "ft": "f", "tail": "n", "lines": "n", "num": "n", "g": "grep", "s": "since",
+        ], implied: ["t", "timestamps"], beforeArguments: ["dyno", "ps"]),
       leniency: .typedNames, forInstance: AllocationLogsCommand.make(),
       strayValue: { call in
         guard call.flags.bool(.tail) else { return nil }
@@ -81,6 +82,9 @@ enum Verbs {
       if variable.dropFirst().contains("=") {
         return call.fail("-e is the escape character. To set a variable, put this before the command: env \(variable)")
       }
+      if call.flags.bool(.new), let run: ScheduledRun = try ScheduledRun(of: subject, call) {
+        return try run.start(call, detaches: false)
+      }
       return call.handOn(to: job, without: [.json], [subject.application] + subject.words)
     }
   }
@@ -97,11 +101,8 @@ enum Verbs {
       essentials: [.detach, .yes, .json], options: [Option(.detach, help: "Do not wait for the outcome."), yes],
       reportsOutcome: true
     ) { subject, call in
-      if subject.words.count == 1, let client: APIClient = call.client(),
-        let app: JobView = try client.getIfPresent("/v1/job/" + subject.application.percentEncoded(), as: JobView.self),
-        app.scheduledGroups.contains(subject.words[0])
-      {
-        return try ScheduledRun(job: app, group: subject.words[0], client: client).start(call)
+      if let run: ScheduledRun = try ScheduledRun(of: subject, call) {
+        return try run.start(call, detaches: call.flags.bool(.detach))
       }
       let groups = subject.words.map { "-group=" + $0 }
       return call.handOn(to: job, adding: ["-rolling"] + groups, without: [.json], [subject.application])

@@ -112,7 +112,7 @@ def copies_of_a_service_run_at_once(host):
 def a_misspelt_name_is_an_error_and_all_times_are_local(host):
     expect_in(host.run("nomad job logs -grep ERROR -task wbe shop", 1), "nightly, web")
     expect_in(host.run("nomad history shpo", 1), "no job")
-    host.run("nomad restart shop nightly")
+    expect_in(host.run("nomad exec -new shop nightly"), "e page 14")
     for command in ("logs shop nightly", "history shop"):
         expect_in(host.run(f"TZ=Asia/Kolkata nomad {command}"), "+05:30 ")
     expect(json.loads(host.run("TZ=Asia/Kolkata nomad logs -json -n 1 shop nightly"))["Time"][-1], "Z")
