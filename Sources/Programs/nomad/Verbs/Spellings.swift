@@ -163,7 +163,8 @@ enum ForeignCommand {
     }.flatMap { $0 }
     if line.contains("-reveal") { return line + parts.files }
     if word == "domains:add" {
-      let tags: [String] = (parts.files.first ?? folder()).flatMap(running)?.routeTags ?? []
+      let name: String? = parts.files.first ?? folder()
+      let tags: [[String]] = name.flatMap(running)?.routeTags ?? []
       let present: [String] = Set(tags.flatMap(TraefikTags.hostNames)).sorted()
       return line + [parts.arguments.first ?? "NAME"] + present.flatMap { ["-host", $0] }
     }
