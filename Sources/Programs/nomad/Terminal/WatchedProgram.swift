@@ -47,12 +47,15 @@ struct WatchedProgram: StoppableProgram {
       _exit(ProgramWatchdog.run(words, environment: environment, socket: ends[1]))
     }
     close(ends[1])
+    watchdogSocket.store(ends[0], ordering: .relaxed)
+    for number in ChildProgram.forwardedSignals { signal(number) { tellWatchdog(-Int64($0)) } }
+    tellWatchdog(.max)
     // The watchdog sends the reason why the program cannot start, or else shuts down its sending side.
     var failure = [UInt8](repeating: 0, count: 4096)
     let count = unsafe read(ends[0], &failure, failure.count)
-    if count > 0 { throw SystemError(text: String(decoding: failure[..<count], as: UTF8.self)) }
-    watchdogSocket.store(ends[0], ordering: .relaxed)
-    for number in ChildProgram.forwardedSignals { signal(number) { tellWatchdog(-Int64($0)) } }
+    guard count > 0 else { return }
+    for number in ChildProgram.forwardedSignals { signal(number, SIG_DFL) }
+    throw SystemError(text: String(decoding: failure[..<count], as: UTF8.self))
   }
 
   func setDeadline(seconds: Int64) { tellWatchdog(millisecondsSinceBoot() + max(0, seconds) * 1000) }
@@ -78,6 +81,10 @@ private struct ProgramWatchdog {
 
   /// Returns the program's exit code.
   static func run(_ words: [String], environment: [String: String], socket: Int32) -> Int32 {
+    // The first message says that the CLI forwards signals. Until then, one would end it before the program.
+    var first: Int64 = 0
+    guard unsafe read(socket, &first, MemoryLayout<Int64>.size) > 0 else { return 1 }
+    guard first > 0 else { return 128 + Int32(-first) }
     let program: ChildProgram
     do throws(SystemError) {
       try Descendants.adoptOrphans()
