@@ -156,7 +156,8 @@ import Testing
   @Test func `some of their spellings just work`() {
     agent.answers["/v1/job/shop/versions?diffs=false"] = ["Versions": []]
     check("rollback v1", .asks("/v1/job/shop/revert", #""JobVersion":1"#))
-    check("logs --dyno=db --num 3", .asks("per_page=3", "group=db"))
+    check("logs --dyno db --num 3 -a shop", .asks("per_page=3", "group=db"))
+    check("addons:open scheduler", .answers(#""nomad status shop""#))
     check("logs --tail -a blog", .asks("per_page=10", "job=blog"))
     #expect(agent.errors.contains("nomad logs -f blog"))
     check("apps:destroy blog --confirm blog", .answers(#""nomad remove blog""#))

@@ -41,7 +41,8 @@ struct Spellings {
       let value = word.drop { $0 != "=" }
       if implied.contains(name) { continue }
       if beforeArguments.contains(name), let file = value.isEmpty ? rest.popFirst() : String(value.dropFirst()) {
-        parts.files.append(file)
+        // The application comes before a service, in whichever order the options name them.
+        parts.files.insert(file, at: Self.heroku.beforeArguments.contains(name) ? 0 : parts.files.count)
         continue
       }
       // A switch of ours keeps its meaning, unless it has a value that no switch takes.
@@ -66,7 +67,7 @@ enum ForeignCommand {
     ["up", "boot", "start", "unpause", "build", "redeploy", "release", "apply"]: ["deploy"],
     ["container:push", "container:release"]: ["deploy"], ["reboot"]: ["restart"], ["whoami"]: ["acl", "token", "self"],
     ["pull"]: ["deploy", "-pull"], ["config"]: ["deploy", "-dry-run"], ["down", "kill", "pause"]: ["stop"],
-    ["rm", "delete", "destroy"]: ["remove"], ["ps", "ls", "list", "details", "containers"]: ["status"],
+    ["rm", "delete", "destroy"]: ["remove"], ["ps", "ls", "list", "details", "containers", "addons"]: ["status"],
     ["log", "tail"]: ["logs"], ["attach"]: ["logs", "-f"], ["revert", "undo"]: ["rollback"],
     ["events", "audit"]: ["history"], ["run"]: ["exec", "-new"], shells: ["exec"], ["port"]: ["port-forward"],
     ["top", "stats"]: ["job", "usage"], ["images", "builds"]: ["image", "list"],
@@ -85,7 +86,7 @@ enum ForeignCommand {
   /// What is no command here, but a part of the Compose file.
   private static let recipes: KeyValuePairs<[String], String> = [
     ["scheduler", "cron", "schedule"]: "Give a service a line such as x-schedule: \"0 3 * * *\", and run: nomad deploy",
-    ["addons"]:
+    ["addons:create", "addons:add"]:
       "A database, a cache or a task with x-schedule is a service in compose.yaml. Add it, and run: nomad deploy",
     ["maintenance:off", "live"]: "To take the maintenance page away, run: nomad remove -yes maintenance",
     ["maintenance"]:
@@ -171,9 +172,11 @@ enum ForeignCommand {
     // A release is always of the whole application.
     guard command.takesApplication else { return line + parts.files }
     let project = leading.firstIndex(where: ["-p", "--project-name"].contains).map { leading[$0 + 1] }
+    // An add-on has another name than the service that stands for it.
+    var arguments: [String] = word == "addons" ? [] : parts.arguments + (shells.contains(word) ? ["sh"] : [])
     // Without a name, our `status` is about the whole cluster.
-    let application = project ?? parts.files.first ?? (word == "ps" && parts.arguments.isEmpty ? folder() : nil)
-    var arguments: [String] = parts.arguments + (shells.contains(word) ? ["sh"] : [])
+    let listsServices: Bool = ["ps", "addons"].contains(word) && arguments.isEmpty
+    let application = project ?? parts.files.first ?? (listsServices ? folder() : nil)
     // Heroku and Kamal run a command in the web application unless they are told otherwise.
     if line.first == "exec", let groups: [TaskGroupView] = (application ?? folder()).flatMap(running)?.taskGroups,
       groups.count > 1, !groups.contains(where: { $0.name == arguments.first })
