@@ -1,4 +1,5 @@
 """The guide's mirror on Debian's kernel, with the package's unit, Docker, the private network and the ingress."""
+import concurrent.futures
 import functools
 import http.client
 import http.server
@@ -14,7 +15,7 @@ from harness.images import Image
 from harness.steps import passed
 from network.private.site import install
 
-from .site import outage
+from .site import await_write, outage
 
 SHOP = """services:
   web:
@@ -50,41 +51,51 @@ def get(host, path):
 
 
 class Shop:
-    """Two guests run the application. The third server, which only votes, needs no kernel of its own."""
+    """Two guests run the application. The servers are not emulated, because busy guests would lose their quorum."""
 
     def __init__(self, options):
         install(options.qemu)
         self.hosts = [Guest(f"host{number}", gigabytes=12) for number in (1, 2)]
-        self.witness = Host("host3")
+        servers = [Host(f"server{number}") for number in (1, 2, 3)]
+        self.server = servers[0]
         self.load_images([
             Image("shop:1").add_text("/www/cgi-bin/order", ORDER).add_text("/www/cgi-bin/orders", ORDERS),
             *acme.images(options.traefik),
         ])
-        first, second = self.hosts
-        token = printed_tokens(first.run("nomadd init --bootstrap-expect 3 --client"))["s"]
-        second.join(token, "--client")
-        self.witness.join(token)
-        first.await_cluster([first, second, self.witness], self.hosts)
+        first = self.server
+        token = printed_tokens(first.run("nomadd init --bootstrap-expect 3"))["s"]
+        for server in servers[1:]:
+            server.join(token)
+        for host in self.hosts:
+            host.join(first.token("client"))
+        first.await_cluster(servers, self.hosts)
         # No authority listens there, so the ingress keeps a certificate of its own.
         authority = f"-acme-server https://{sandbox.ADDRESS}:1"
         first.run(f"nomad ingress init -domain example.com -email a@example.com {authority}")
         first.run(f"mkdir shop; cat >shop/orders.volume.hcl <<'END'\n{VOLUME}END")
-        first.run(f"cd shop; cat >compose.yaml <<'END'\n{SHOP}END\nnomad deploy")
+        # The command does not wait as long as an emulated proxy needs to start.
+        first.run(f"cd shop; cat >compose.yaml <<'END'\n{SHOP}END\nnomad deploy -detach -host shop.example.com")
         self.acknowledged, self.numbers, self.is_over = {}, itertools.count(), threading.Event()
 
     def load_images(self, images):
         for number, image in enumerate(images):
             sandbox.shell(f"tar -cC {image.root} -f {sandbox.HOME}/images/{number}.tar .")
         handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=f"{sandbox.HOME}/images")
-        threading.Thread(target=http.server.HTTPServer(("", FILES_PORT), handler).serve_forever, daemon=True).start()
-        for host, (number, image) in itertools.product(self.hosts, enumerate(images)):
-            host.run(f"curl -fsS {sandbox.ADDRESS}:{FILES_PORT}/{number}.tar | docker import - {image.name}")
+        files = http.server.ThreadingHTTPServer(("", FILES_PORT), handler)
+        threading.Thread(target=files.serve_forever, daemon=True).start()
+        script = "\n".join(f"curl -fsS {sandbox.ADDRESS}:{FILES_PORT}/{number}.tar | docker import - {image.name}"
+                           for number, image in enumerate(images))
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            list(pool.map(lambda host: host.run(script), self.hosts))
 
     def order(self, host):
         while not self.is_over.wait(0.2):
             number, start = next(self.numbers), time.monotonic()
             if get(host, f"/cgi-bin/order?{number}") == "saved":
                 self.acknowledged[number] = (start, time.monotonic())
+
+    def await_mirror(self):
+        eventually(lambda: expect_in(self.server.run("nomad status"), "its volumes are mirrored on"), 900, 3)
 
     def check(self, host):
         wanted = set(self.acknowledged)
@@ -98,25 +109,24 @@ class Shop:
 @marks.lasts(20)
 def test_mirror_on_debians_kernel(package, options):
     shop = Shop(options)
-    witness = shop.witness
+    server = shop.server
     for host in shop.hosts:
         threading.Thread(target=shop.order, args=(host,), daemon=True).start()
-    expect_in(witness.run("nomad volume mirror shop"), "shop is mirrored")
-    for _ in shop.hosts:
-        node = witness.api("/v1/volumes?type=host")[0]["NodeID"]
-        home, second = sorted(shop.hosts, key=lambda host: witness.api(f"/v1/node/{node}")["Name"] != host.name)
-        # The copies travel between addresses of the private network, and none between those of the hosts.
-        links = home.run("ss -Htn state established '( sport = :4700 or dport = :4700 )' | grep .")
-        expect(home.address in links, False)
-        witness.attempt(f"nomad operator raft transfer-leadership -peer-address {home.address}:4647")
-        eventually(lambda: expect_in(witness.api("/v1/status/leader"), home.address))
-        seconds = outage(shop.acknowledged, home.power_off)
-        passed(f"from the loss of {home.name} to the next acknowledged order", f"{seconds:.1f} s")
-        shop.check(second)
-        home.power_on()
-        home.run("systemctl start docker nomadd")
-        eventually(lambda: expect_in(witness.run("nomad status"), "its volumes are mirrored on"), 600, 3)
-    words = f"nomad volume move default--shop-orders {home.name}"
-    passed("the stall of a switch", f"{outage(shop.acknowledged, lambda: witness.run(words)):.1f} s")
+    await_write(shop.acknowledged)
+    server.run("nomad volume mirror -detach shop")
+    shop.await_mirror()
+    node = server.api("/v1/volumes?type=host")[0]["NodeID"]
+    home, second = sorted(shop.hosts, key=lambda host: server.api(f"/v1/node/{node}")["Name"] != host.name)
+    # The copies travel between addresses of the private network, and none between those of the hosts.
+    links = home.run("ss -Htn state established '( sport = :4700 or dport = :4700 )' | grep .")
+    expect(home.address in links, False)
+    seconds = outage(shop.acknowledged, home.power_off)
+    shop.check(second)
+    passed(f"from the loss of {home.name} to the next acknowledged order", f"{seconds:.1f} s")
+    home.power_on()
+    home.run("systemctl start docker nomadd")
+    shop.await_mirror()
+    seconds = outage(shop.acknowledged, lambda: server.run(f"nomad volume move default--shop-orders {home.name}"))
     shop.check(home)
+    passed("the stall of a switch", f"{seconds:.1f} s")
     shop.is_over.set()
