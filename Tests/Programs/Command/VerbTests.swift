@@ -137,7 +137,7 @@ import Testing
     ("env get A -a blog", "env -reveal blog"), ("run bash -a blog", "exec -new blog bash"),
     ("app exec --reuse hostname", "exec web hostname"), ("ps:exec", "exec web sh"),
     ("run db psql", "exec -new db psql"),
-    ("releases:info v2", "history -since 30d"), ("env:set A=b", "env set A=b"), ("accessory reboot db", "restart db"),
+    ("releases:info v2", "history -since 30d"), ("env:set A=b", "env set A=b"),
   ]
 
   @Test(arguments: herokuLines) func `the words of Heroku and Kamal get our line`(line: String, ours: String) {

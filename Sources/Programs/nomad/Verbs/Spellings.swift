@@ -65,7 +65,7 @@ enum ForeignCommand {
 
   private static let meanings: KeyValuePairs<[String], [String]> = [
     ["up", "boot", "start", "unpause", "build", "redeploy", "release", "apply"]: ["deploy"],
-    ["container:push", "container:release"]: ["deploy"], ["reboot"]: ["restart"], ["whoami"]: ["acl", "token", "self"],
+    ["container:push", "container:release"]: ["deploy"], ["whoami"]: ["acl", "token", "self"],
     ["pull"]: ["deploy", "-pull"], ["config"]: ["deploy", "-dry-run"], ["down", "kill", "pause"]: ["stop"],
     ["rm", "delete", "destroy"]: ["remove"], ["ps", "ls", "list", "details", "containers", "addons"]: ["status"],
     ["log", "tail"]: ["logs"], ["attach"]: ["logs", "-f"], ["revert", "undo"]: ["rollback"],
