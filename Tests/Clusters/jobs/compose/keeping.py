@@ -118,6 +118,35 @@ def both_sides_change_a_file(host):
     expect_in(app.run("nomad deploy </dev/null", 1), "-lose web:/site")
 
 
+def sqlite(app, statements, closes=False):
+    """Runs this host's SQLite in the files of the container. Unless it `closes`, it ends like a killed program."""
+    pid = app.host.run(f"docker inspect -f '{{{{.State.Pid}}}}' $(docker ps -q -f name={running(app)})").strip()
+    app.write({"../sqlite.py": f"""import os, sqlite3
+os.chroot("/proc/{pid}/root")
+db = sqlite3.connect("/app.db", isolation_level=None)
+print([db.execute(each).fetchall() for each in {statements!r}][-1], flush=True)
+{"db.close()" if closes else "os._exit(0)"}"""})
+    return app.host.run("python3 sqlite.py").strip()
+
+
+def running(app):
+    return next(each["ID"] for each in app.instances("web") if each["ClientStatus"] == "running")
+
+
+@STEPS.add
+def sqlite_keeps_its_last_transactions(host):
+    app = Folder(host, "wal", web(["./app.db:/app.db"], "environment: {N: x}"), files={"app.db": ""})
+    app.run("nomad deploy")
+    sqlite(app, ["create table t(a)", "insert into t values (1)"], closes=True)
+    sqlite(app, ["pragma journal_mode = wal", "insert into t values (2)"])
+    for number, closes in ((3, True), (4, False), (5, False)):
+        change(app, "N: x", "N: xx")
+        app.run("nomad deploy")
+        rows = sqlite(app, [f"insert into t values ({number})", "select a from t"], closes)
+        expect(rows, str([(each,) for each in range(1, number + 1)]))
+    expect(sqlite(app, ["pragma integrity_check"]), "[('ok',)]")
+
+
 @STEPS.add
 def data_among_the_sources_outlasts_every_command(host):
     services = "".join(f'  {name}: {{{BUILT}, volumes: [".:/app"]}}\n' for name in ("web", "worker"))

@@ -18,6 +18,10 @@ struct KeptMounts {
 
     /// The `ImageVolume`s that it has, each with its directory on the host.
     var imageVolumes: [(volume: ImageVolume, directory: String)] { ImageVolume.all(in: description) }
+
+    func hasMount(at path: String) -> Bool {
+      description["Mounts"]?.array?.contains { $0["Destination"]?.string == path } == true
+    }
   }
 
   /// What `provide` has done.
@@ -56,12 +60,17 @@ struct KeptMounts {
       let bind: [String]? = Self.bind(at: kept.destination, in: config)
       let own: String = KeptVolume.entry(for: kept.destination, ofReplica: task.service?.index ?? 0)
       let entry: String = bind == nil ? own : KeptVolume.sentEntry
+      let isReadOnly: Bool = bind?.dropFirst(2).contains("ro") == true
+      let mount: TaskMount = TaskMount(
+        source: volume.path(of: entry), destination: kept.destination, isReadOnly: isReadOnly, mode: "")
+      outcome.mounts.append(mount)
       do {
         if let bind {
           let aside: [String] = try await send(from: bind[0], to: volume, for: image, after: former)
           outcome.remarks += aside.map {
             "The release has changed a file in \(kept.destination) that the service had changed too. That is now \($0)"
           }
+          outcome.mounts += try await sqliteFiles(beside: mount, in: volume, after: former)
         } else {
           if try await isOutdated(entry, of: volume, at: kept.destination, by: former) {
             let aside: String = volume.path(of: "replaced-\(engine.loop.wall.unixSeconds)-\(entry)")
@@ -75,9 +84,6 @@ struct KeptMounts {
       } catch let failure as VolumeFailure {
         throw Self.failure("\(kept.destination): \(failure)")
       }
-      let isReadOnly: Bool = bind?.dropFirst(2).contains("ro") == true
-      outcome.mounts.append(
-        TaskMount(source: volume.path(of: entry), destination: kept.destination, isReadOnly: isReadOnly, mode: ""))
     }
     return outcome
   }
@@ -128,8 +134,7 @@ struct KeptMounts {
   {
     guard let former, let changedAt: Int = FileTree.status(volume.path(of: entry))?.st_ctim.tv_sec,
       let created: GoTime = GoTime(text: former.description["Created"]?.string ?? ""),
-      created.wall.unixSeconds >= changedAt,
-      former.description["Mounts"]?.array?.contains(where: { $0["Destination"]?.string == path }) != true
+      created.wall.unixSeconds >= changedAt, !former.hasMount(at: path)
     else { return false }
     return try await !Self.changes(of: former.id, at: path, engine).isEmpty
   }
@@ -154,7 +159,7 @@ struct KeptMounts {
     }
   }
 
-  private func copy(_ path: String, of container: String, to entry: String, of volume: KeptVolume) async throws {
+  func copy(_ path: String, of container: String, to entry: String, of volume: KeptVolume) async throws {
     let archive: ContainerArchive = try await ContainerArchive(of: path, in: container, engine)
     try await engine.loop.work(in: .bulk) { try volume.fill(entry) { try archive.unpack(at: $0) } }
   }

@@ -168,7 +168,7 @@ struct KeptVolume: Sendable {
     return file.withDescriptorPath { FileBytes.readAll($0, maximum: bytesMax) }
   }
 
-  private static func create(_ name: String, in parent: Int32, _ bytes: [UInt8], mode: UInt32, _ owner: uid_t) throws {
+  static func create(_ name: String, in parent: Int32, _ bytes: [UInt8], mode: UInt32, _ owner: uid_t) throws {
     let descriptor: Int32 = unsafe openat(parent, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw VolumeFailure(cannot: "create \(name)") }
     defer { close(descriptor) }

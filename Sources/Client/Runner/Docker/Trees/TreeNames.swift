@@ -11,7 +11,7 @@ enum TreeNames {
     ".db", ".db3", ".sqlite", ".sqlite3", ".duckdb", ".rdb", ".aof", ".mdb", "db.json", "database.json", "data.json",
   ]
   private static let companionEndings: [String] = ["-wal", "-shm", "-journal", ".wal"]
-  private static let sqliteMark: [UInt8] = Array("SQLite format 3\0".utf8)
+  static let sqliteMark: [UInt8] = Array("SQLite format 3\0".utf8)
 
   /// Whether a folder always is the image's. Among uploads, a plain word such as `vendor` may well name data.
   static func isThrowAway(folder name: String, in path: String) -> Bool {
@@ -24,12 +24,14 @@ enum TreeNames {
     name == "log" || name == "logs" || litterEndings.contains(where: name.hasSuffix)
   }
 
+  /// Whether a file is named like a database.
+  static func isDatabase(_ name: String) -> Bool { databaseEndings.contains(where: name.hasSuffix) }
+
   /// The names of a database and its journals, if `name` is one of them. A journal beside another database corrupts
   /// that, so they always stay together.
   static func database(with name: String, in folder: TreeFolder) throws -> [String]? {
     let main: String = String(name.dropLast(companionEndings.first(where: name.hasSuffix)?.count ?? 0))
-    let isNamed: Bool = databaseEndings.contains(where: main.hasSuffix)
-    guard try isNamed || folder.read(main, bytesMax: sqliteMark.count) == sqliteMark else { return nil }
+    guard try isDatabase(main) || folder.read(main, bytesMax: sqliteMark.count) == sqliteMark else { return nil }
     return [main] + companionEndings.map { main + $0 }
   }
 }
