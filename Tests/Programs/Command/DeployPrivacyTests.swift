@@ -141,6 +141,14 @@ import Testing
     #expect(try BuildContext(folder.root + "/shop", dockerfile: nil, secretFiles: secrets).withheld == withheld)
   }
 
+  @Test(arguments: [("", [".env.local", ".env.test.local"]), ("!.env.local", [".env.test.local"]), (".env*", [])])
+  func `a developer's own variables stay out of a build`(list: String, withheld: [String]) throws {
+    let folder = try DeployedFolder([
+      "shop/.env.local": "", "shop/.env.test.local": "", "shop/.env.production": "", "shop/.dockerignore": list,
+    ])
+    #expect(try BuildContext(folder.root + "/shop", dockerfile: nil, secretFiles: []).withheld == withheld)
+  }
+
   @Test func `the copy of a context has all that an engine would send, but the secrets`() throws {
     let names = [".env", "Dockerfile", "modules/a", "docs/a", "docs/b.md", "app/a"]
     var files = Dictionary(uniqueKeysWithValues: names.map { ("shop/" + $0, "") })

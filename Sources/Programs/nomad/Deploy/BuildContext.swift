@@ -24,7 +24,9 @@ struct BuildContext {
     let others = (recipes.map { $0 + ".dockerignore" } + [folder + "/.containerignore"]).filter(fileExists)
     let names = [folder + "/.dockerignore"] + others
     let lists = try names.map { IgnoreList(fileExists($0) ? try savedText(readFile($0), of: $0) : "") }
-    let secrets = secretFiles.filter(fileExists).map(LocalSystem.resolve).compactMap(inside)
+    // By a wide convention, such files have the secrets of one developer, and no Compose file names them.
+    let personal: [String] = listDirectory(folder).filter { $0.hasPrefix(".env.") && $0.hasSuffix(".local") }
+    let secrets = secretFiles.filter(fileExists).map(LocalSystem.resolve).compactMap(inside) + personal
     withheld = Set(secrets).sorted().filter { path in
       !lists.contains { $0.asks(for: path) } && !Self.isIgnored(path, in: folder, by: lists)
     }

@@ -28,7 +28,6 @@ struct ImageBuild {
 
   /// Finds the `contexts`. The paths of `secretFiles` are absolute.
   mutating func withhold(_ secretFiles: [String], _ system: LocalSystem) throws {
-    guard !secretFiles.isEmpty else { return }
     for position in arguments.indices.dropFirst() {
       let isMain = position == arguments.count - 1
       guard isMain || arguments[position - 1] == "--build-context" else { continue }
