@@ -94,6 +94,10 @@ struct ScheduleDiagnostics {
       diagnostic.cause = "At \(first.text), the run before it was still going, and runs never overlap."
       diagnostic.remedy = "If a run hangs, stop it. If runs take that long, give them more time."
       diagnostic.childID = blocker.isLive ? blocker.job.key.id : ""
+    } else if let lost: Allocation = runs.prefix(2).compactMap(\.recentAllocations.first).first(where: {
+      $0.createTime < first.time && $0.cutOffRunEndsBy.map { first.time < $0 } == true
+    }) {
+      diagnostic.cause = "At \(first.text), the run before it may still have been going on \(lost.nodeName)."
     } else {
       diagnostic.cause = "At \(first.text), the servers had no leader, or the release had not succeeded."
     }

@@ -11,6 +11,7 @@ import Workload
 
 /// A Compose application with a service that runs every minute is released, while hosts lose their power or their links
 /// and leaders change. No minute may have two runs, and for one without a run, the overview must have shown a problem.
+/// At last, the host of an endless run is cut off. No two runs may ever overlap.
 public final class ScheduleScenario: Scenario, TaskObserver {
   public let simulation: Simulation
   public let configuration: String
@@ -20,6 +21,9 @@ public final class ScheduleScenario: Scenario, TaskObserver {
   private var begun: [Int64: Int64] = [:]
   /// The minutes in which the overview had a problem of the schedule.
   private var reported: Set<Int64> = []
+  /// The runs that have begun and not ended, with their hosts.
+  private var live: [TaskID: VirtualAgent] = [:]
+  private var areRunsEndless: Bool = false
   private var overviews: [(server: VirtualAgent, request: VirtualRequest)] = []
 
   private enum Fault: CaseIterable { case release, flawedRelease, leaderDies, partition, powerCut, outage, collection }
@@ -80,6 +84,20 @@ public final class ScheduleScenario: Scenario, TaskObserver {
       guard reported.isDisjoint(with: missed...next + 1) else { continue }
       simulation.checker.violation("minute \(missed - start) has had no run, and nobody was told")
     }
+    cutOffRun()
+  }
+
+  private func cutOffRun() {
+    areRunsEndless = true
+    // A run that was starting meanwhile still ends by itself.
+    let since: Int64 = minute + 1
+    let hasBegun: Bool = simulation.demand("an endless run begins", within: .minutes(10), step: .seconds(1)) {
+      live.isEmpty || minute <= since ? "none has" : nil
+    }
+    guard hasBegun, let host: VirtualAgent = live.values.first else { return }
+    simulation.isolate([host.number])
+    _ = demandRun()
+    simulation.heal()
   }
 
   private func demandRun() -> Bool {
@@ -134,7 +152,9 @@ public final class ScheduleScenario: Scenario, TaskObserver {
 
   // MARK: Tasks
 
-  func role(of task: TaskSpecification) -> TaskRole { shop.role(of: task) }
+  func role(of task: TaskSpecification) -> TaskRole {
+    areRunsEndless && task.id.task == Self.group ? .bystander : shop.role(of: task)
+  }
 
   func spawned(_ task: TaskSpecification, on agent: VirtualAgent) {
     guard task.id.task == Self.group else { return }
@@ -146,8 +166,10 @@ public final class ScheduleScenario: Scenario, TaskObserver {
     if begun.updateValue(minute, forKey: time / 60) != nil {
       simulation.checker.violation("the minute of \(id) has had a run before")
     }
+    if !live.isEmpty { simulation.checker.violation("\(id) overlaps the run before it") }
+    live[task.id] = agent
   }
 
-  func exited(_ id: TaskID, with code: Int) {}
-  func interrupted(_ id: TaskID) {}
+  func exited(_ id: TaskID, with code: Int) { live[id] = nil }
+  func interrupted(_ id: TaskID) { live[id] = nil }
 }

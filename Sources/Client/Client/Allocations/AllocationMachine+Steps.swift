@@ -45,7 +45,8 @@ extension AllocationMachine {
   private mutating func take(_ context: Context, at now: Instant) {
     chooseCatalog(context.host)
     defineServices(context.host)
-    disconnectStopAt = group.disconnect?.stopOnClientAfter.map { max(context.lastContact + $0, context.nextContact) }
+    let limit: Interval? = job.scheduledGroup == nil ? group.disconnect?.stopOnClientAfter : GroupSchedule.cutOffLimit
+    disconnectStopAt = limit.map { max(context.lastContact + $0, context.nextContact) }
     rules = context.host.rules
     if bootID.isEmpty { bootID = context.host.bootID }
     if let due = resumesAt, now >= due { resumesAt = nil }
@@ -98,6 +99,7 @@ extension AllocationMachine {
       }
     }
     if (mustStop && !fetchesDiskForReplacement) || disconnectStopAt.map({ now.instant >= $0 }) ?? false {
+      if !mustStop, job.scheduledGroup != nil { tasks.failCutOffRun(at: now) }
       ending = AllocationEnding(cause: .stopped, startsAt: now.instant + (group.shutdownDelay ?? .zero))
       if mustStop, !isForgotten, tasks.contains(where: \.isActiveInDriver) {
         ending?.dependants = DependantsWait(of: group, in: job, at: now.instant)

@@ -286,10 +286,7 @@ struct AllocationMachine: Sendable {
       if tasks[index].state.state != .running { tasks[index].recordStart(at: now) }
     case .lost:
       if tasks[index].stop != nil || tasks[index].state.hasFailed { return tasks[index].end(at: now) }
-      if job.scheduledGroup != nil {
-        tasks[index].fail("The run was lost, as in a reboot of its host", at: now)
-        return tasks[index].isDead ? () : tasks[index].end(at: now)
-      }
+      if job.scheduledGroup != nil { return tasks[index].failLostRun(at: now) }
       recordLoss(of: index, at: now)
     case .exited(let exit) where repeatsAfter(exit, of: tasks[index]):
       recheckNetwork()

@@ -249,7 +249,22 @@ extension TaskExit {
   }
 }
 
+extension TaskRun {
+  /// A scheduled run is not started again, because a part of its work may be done.
+  mutating func failLostRun(at now: Moment) {
+    fail("The run was lost, as in a reboot of its host", at: now)
+    if !isDead { end(at: now) }
+  }
+}
+
 extension [TaskRun] {
+  /// Without this, a run that is stopped after `GroupSchedule.cutOffLimit` would read as a success.
+  mutating func failCutOffRun(at now: Moment) {
+    for index in indices where !self[index].isDead && self[index].kind != .poststop {
+      self[index].fail("The run was ended, because its host had lost the servers", at: now)
+    }
+  }
+
   /// Whether all tasks have ended, none by a failure or in the middle of a restart.
   var areDone: Bool { allSatisfy { $0.isDead && !$0.hasFailed && !$0.isRestartWanted } }
 }

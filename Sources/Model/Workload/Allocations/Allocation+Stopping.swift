@@ -16,4 +16,14 @@ extension Allocation {
     // If no task has ever started, the pending tasks have no work to finish.
     return tasks.contains { $0.state == .pending } && tasks.contains { !$0.startedAt.isZero }
   }
+
+  /// For a lost allocation of a scheduled run, the time by which a host that is only cut off has ended it. Nil for one
+  /// that is not lost, or whose host has reported its end.
+  public var cutOffRunEndsBy: WallTime? {
+    guard clientStatus == .lost, let group else { return nil }
+    let tasks = taskStates().values
+    guard tasks.isEmpty || tasks.contains(where: { $0.state != .dead }) else { return nil }
+    let delay: Interval = (group.shutdownDelay ?? .zero) + (group.tasks.map(\.shutdownDelay).max() ?? .zero)
+    return modifyTime + GroupSchedule.cutOffLimit + delay + group.longestKillTimeout
+  }
 }

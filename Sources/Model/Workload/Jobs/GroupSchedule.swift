@@ -14,6 +14,9 @@ public struct GroupSchedule: Hashable, Sendable {
   /// What a value has to look like.
   public static let form: String =
     "five fields of cron, and perhaps a time zone, as in \"0 3 * * *\" or \"0 3 * * * Europe/Berlin\""
+  /// A host that has reached no leader for this long ends its runs. The servers wait as long for a run that they have
+  /// lost, so the next one does not overlap it.
+  public static let cutOffLimit: Interval = .minutes(5)
 
   public let group: String
   public let expression: String

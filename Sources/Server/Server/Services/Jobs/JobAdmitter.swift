@@ -236,6 +236,11 @@ struct JobAdmitter: Sendable {
     if let run: Job = ScheduleRules.runningChild(of: job.key, group: chosen[0], in: state, at: now) {
       throw JobRejection("\(chosen[0]) is still running; to end that run, stop the job \(run.key.id)", status: 400)
     }
+    if let lost: Allocation = ScheduleRules.cutOffRun(of: job.key, group: chosen[0], in: state, at: now) {
+      let seconds: Int = Int(((lost.cutOffRunEndsBy ?? now) - now).seconds) + 1
+      let cause: String = "\(chosen[0]) may still be running on \(lost.nodeName), which does not answer"
+      throw JobRejection("\(cause); try again in \(seconds) s", status: 400)
+    }
     return try child(of: job, group: chosen[0], at: now)
   }
 

@@ -34,6 +34,14 @@ enum ScheduleRules {
     return !deployment.status.isFinal || deployment.status == .failed
   }
 
+  /// The allocation of a run that may still be going on a host that does not answer.
+  static func cutOffRun(of parent: JobKey, group: String, in state: StateStore, at now: WallTime) -> Allocation? {
+    state.children(of: parent).filter { $0.scheduledGroup == group }.flatMap { state.allocations(of: $0.key) }.first {
+      // A time in the future comes from a wrong clock, and must not keep the schedule waiting until then.
+      !$0.modifyTime.isAhead(of: now) && $0.cutOffRunEndsBy.map { now < $0 } == true
+    }
+  }
+
   /// A child that has not ended, of a periodic job or of one of its groups. A child is `dead` once it is stopped or has
   /// failed, which can be well before its last task has exited.
   static func runningChild(of parent: JobKey, group: String?, in state: StateStore, at now: WallTime) -> Job? {

@@ -129,6 +129,10 @@ struct PeriodicDispatcher {
       effects.log.log(.info, "nomad.periodic", "not launching, the last child is still running", ["job": key.id])
       return .done
     }
+    if let group, ScheduleRules.cutOffRun(of: job.key, group: group, in: core.replica.state, at: now) != nil {
+      effects.log.log(.info, "nomad.periodic", "not launching, the last run's host is silent", ["job": key.id])
+      return .done
+    }
     let launch = DueLaunch(parent: job, group: group, time: time, admitter: JobAdmitter(core, &effects))
     hasJustLaunched = true
     if job.byteCount > DraftQueue.smallBytesMax { return .needsDraft(launch) }
