@@ -289,6 +289,9 @@ def a_private_image(site):
 @LAST.add
 def a_maintenance_page_comes_and_goes(site):
     site.write({"shop/maintenance.yaml": text("maintenance")})
+    hint = site.host.run("cd shop && nomad maintenance:on", 127)
+    expect_in(re.sub("rule=.*", "", hint), re.sub("rule=.*", "", text("maintenance")))
+    expect_in(hint, "Host(`example.com`)")
     site.play("closing", "shop")
     site.sees("-i https://example.com/api", "HTTP/2 503", "back soon")
     site.play("opening")

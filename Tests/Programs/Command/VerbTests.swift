@@ -151,6 +151,7 @@ import Testing
     ]
     agent.answers["/v1/job/shop"] = ["ID": "shop", "TaskGroups": [["Name": "web", "Services": [route]]]]
     check("domains:add a.test", .answers(#""nomad deploy -host a.test -host b.test""#))
+    check("maintenance:on", .answers("\n      - traefik.http.routers.page.rule=Host(`b.test`)\n"))
   }
 
   @Test func `some of their spellings just work`() {

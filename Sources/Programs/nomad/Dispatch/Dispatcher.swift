@@ -72,14 +72,17 @@ struct Dispatcher {
 
   /// Our command line for one of Docker, Compose, Heroku or Kamal.
   private func foreignMeaning(of arguments: [String]) -> String? {
-    // What cannot be found out leaves a placeholder in the line, or is asked for when the line is typed.
-    let call: Invocation? = commands.first.flatMap { silentInvocation($0, []) }
-    let words = ForeignCommand.meaning(of: arguments, self) {
-      call.flatMap { try? FolderApplication.name($0) }
-    } running: { name in
-      try? call?.client()?.withShortTimeouts.getIfPresent("/v1/job/" + name.percentEncoded(), as: JobView.self)
-    }
+    let words: [String]? = ForeignCommand.meaning(of: arguments, self, folder: folderApplication, running: runningJob)
     return words.map { (["nomad"] + $0).map(\.shellQuoted).joined(separator: " ") }
+  }
+
+  /// What a hint cannot find out leaves a placeholder in the line, or is asked for when the line is typed.
+  private var callForHints: Invocation? { commands.first.flatMap { silentInvocation($0, []) } }
+
+  private func folderApplication() -> String? { callForHints.flatMap { try? FolderApplication.name($0) } }
+
+  private func runningJob(_ name: String) -> JobView? {
+    try? callForHints?.client()?.withShortTimeouts.getIfPresent("/v1/job/" + name.percentEncoded(), as: JobView.self)
   }
 
   /// An invocation that prints nothing; nil if the words cannot be parsed.
@@ -122,7 +125,9 @@ struct Dispatcher {
       return 1
     }
     guard let command = command(for: Array(path)) else {
-      if names(after: [first]).isEmpty, let recipe: String = ForeignCommand.recipe(for: arguments) {
+      if names(after: [first]).isEmpty,
+        let recipe: String = ForeignCommand.recipe(for: arguments, folder: folderApplication, running: runningJob)
+      {
         console.error("Unknown command \("nomad \(first)".quoted). " + recipe)
         return 127
       }

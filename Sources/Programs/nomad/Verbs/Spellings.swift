@@ -89,8 +89,26 @@ enum ForeignCommand {
     ["addons:create", "addons:add"]:
       "A database, a cache or a task with x-schedule is a service in compose.yaml. Add it, and run: nomad deploy",
     ["maintenance:off", "live"]: "To take the maintenance page away, run: nomad remove -yes maintenance",
-    ["maintenance"]:
-      "Save maintenance.yaml from /usr/share/doc/nomadd/docs/guide/hosting.md, and run: nomad deploy maintenance.yaml",
+    ["maintenance"]: """
+    To show a maintenance page, run:
+
+    cat >maintenance.yaml <<'END'
+    name: maintenance
+    services:
+      page:
+        image: nginx:1
+        expose: [80]
+        configs: [{source: page, target: /etc/nginx/conf.d/default.conf}]
+        labels:
+          - traefik.http.routers.page.rule=HOSTS
+          - traefik.http.routers.page.priority=10000
+    configs:
+      page:
+        content: |
+          server { default_type text/html; return 503 "<h1>We will be back soon.</h1>\\n"; }
+    END
+    nomad deploy maintenance.yaml
+    """,
     ["releases:info", "releases:output"]: "To see what each release has changed, run: nomad history -since 30d",
     ["ps:type", "ps:resize"]: "Set mem_limit or cpus for the service in compose.yaml, and run: nomad deploy",
     ["pg:backups:download"]: "For a dump of the service db, run: nomad exec db pg_dump -U postgres >dump.sql",
@@ -119,10 +137,22 @@ enum ForeignCommand {
     return first + ":" + next
   }
 
-  /// The sentence for a command that has no counterpart; nil for any other.
-  static func recipe(for typed: [String]) -> String? {
+  /// What to do for a command that has no counterpart; nil for any other. The closures are those of `meaning`.
+  static func recipe(for typed: [String], folder: () -> String?, running: (String) -> JobView?) -> String? {
     var rest: ArraySlice<String> = typed.drop(while: prefixes.contains)
-    return takeCommand(from: &rest).flatMap { word in recipes.first { $0.key.contains(word) }?.value }
+    let text: String? = takeCommand(from: &rest).flatMap { word in recipes.first { $0.key.contains(word) }?.value }
+    guard let text, text.includes("HOSTS") else { return text }
+    let application: String? = Spellings.heroku.parts(of: Array(rest), []).files.first ?? folder()
+    // The lines are pasted into a shell, so whoever can deploy must not be able to add one.
+    let names: [String] = hostNames(of: application.flatMap(running)).filter { name in
+      name.allSatisfy { $0.isLetter || $0.isNumber || ".-_".contains($0) }
+    }
+    let rule: String = (names.isEmpty ? ["example.com"] : names).map { "Host(`\($0)`)" }.joined(separator: " || ")
+    return text.replacing("HOSTS", with: rule)
+  }
+
+  private static func hostNames(of job: JobView?) -> [String] {
+    Set((job?.routeTags ?? []).flatMap(TraefikTags.hostNames)).sorted()
   }
 
   private static let shells = ["shell", "console", "ssh", "bash", "sh", "ps:exec"]
@@ -164,9 +194,7 @@ enum ForeignCommand {
     }.flatMap { $0 }
     if line.contains("-reveal") { return line + parts.files }
     if word == "domains:add" {
-      let name: String? = parts.files.first ?? folder()
-      let tags: [[String]] = name.flatMap(running)?.routeTags ?? []
-      let present: [String] = Set(tags.flatMap(TraefikTags.hostNames)).sorted()
+      let present: [String] = hostNames(of: (parts.files.first ?? folder()).flatMap(running))
       return line + [parts.arguments.first ?? "NAME"] + present.flatMap { ["-host", $0] }
     }
     // A release is always of the whole application.
