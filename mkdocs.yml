@@ -103,7 +103,6 @@ nav:
   - Internals:
       - CONTRIBUTING.md
       - docs/ARCHITECTURE.md
-      - docs/internals/requests.md
       - docs/internals/flows.md
       - docs/internals/map.md
       - docs/internals/glossary.md
