@@ -116,7 +116,6 @@ nav:
       - docs/internals/images.md
       - docs/internals/page.md
       - docs/internals/tls.md
-      - docs/internals/vault.md
       - docs/internals/testing.md
       - docs/internals/build-time.md
       # The pages of these folders are reached through their index, which is generated where there is none.
