@@ -172,6 +172,9 @@ private func connect(_ info: addrinfo, within milliseconds: Int32) throws(Transp
   guard descriptor >= 0 else {
     throw TransportError(text: "dial tcp \(name): socket: \(systemMessage(errno))", code: .connectionFailed)
   }
+  // A request follows the last record of TLS's handshake, and would wait 40 ms for its delayed acknowledgement.
+  var isOn: Int32 = 1
+  unsafe setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &isOn, socklen_t(MemoryLayout<Int32>.size))
   // The socket is non-blocking only while connecting, so that a timeout is possible.
   let flags = fcntl(descriptor, F_GETFL)
   _ = fcntl(descriptor, F_SETFL, flags | O_NONBLOCK)
