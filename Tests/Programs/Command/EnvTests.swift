@@ -129,6 +129,9 @@ import Testing
   @Test func `only the variable's own lines change`() {
     let text = "A='1\nB=2' B=3 # note\r\n# B=4\nexport B = \"x\\\"\ny\"\nC"
     #expect(EnvFile(text).names == ["A", "B", "B", "C"] && EnvFile(text).value(of: "B") == "x\"\ny")
+    #expect(
+      EnvFile(text).setting(["E": "e", "A": nil, "D": "d", "B": "5"])
+        == " B=\"5\" # note\r\n# B=4\nB=\"5\"\nC\nD=\"d\"\nE=\"e\"\n")
     #expect(EnvFile(text).setting("B", to: "5") == "A='1\nB=2' B=\"5\" # note\r\n# B=4\nB=\"5\"\nC")
   }
 }

@@ -25,15 +25,16 @@ enum ApplicationCopy {
   static func files(of source: RunningApplication) -> [String: String] {
     var texts: [String: String] = source.privateInputs.texts
     guard let wiring: VariableWiring = source.privateInputs.wiring else { return texts }
-    for name in wiring.routes.keys.sorted() {
-      guard let value: String = source.value(of: name) else { continue }
-      for path in wiring.files(of: name, in: texts) {
-        let file: EnvFile = EnvFile(texts[path] ?? "")
+    let files: [String: EnvFile] = texts.mapValues(EnvFile.init)
+    var changes: [String: [String: String?]] = [:]
+    for (name, value) in source.variableValues() {
+      for path in wiring.files(of: name, in: files) {
         // A line that is made from other variables stays so, as it may have the application's name in it.
-        if let own: String = file.value(of: name), own == value || own.contains("$") { continue }
-        texts[path] = file.setting(name, to: value)
+        if let own: String = files[path]?.value(of: name), own == value || own.contains("$") { continue }
+        changes[path, default: [:]][name] = value
       }
     }
+    for (path, values) in changes { texts[path] = (files[path] ?? EnvFile("")).setting(values) }
     return texts
   }
 

@@ -101,14 +101,18 @@ enum EnvCommand {
     let inputs: PrivateInputs = running.privateInputs
     var slots: [String: String] = job.environmentSlots
     var rows: [Row] = []
-    for (name, route) in inputs.wiring?.routes ?? [:] {
-      guard let value: String = running.value(of: name) else { continue }
-      let readers: [TaskGroupView] = job.taskGroups.filter { group in
-        let part: JobView = JobView(json: ["ID": .string(job.id), "TaskGroups": .array([group.json])])
-        return SecretReferences.items(of: part).map(ApplicationSecrets.secret).contains(route.secret)
+    var readers: [String: [String]] = [:]
+    for group in job.taskGroups {
+      let part: JobView = JobView(json: ["ID": .string(job.id), "TaskGroups": .array([group.json])])
+      for secret in Set(SecretReferences.items(of: part).map(ApplicationSecrets.secret)) {
+        readers[secret, default: []].append(group.name)
       }
-      let files: [String] = inputs.wiring?.files(of: name, in: inputs.texts) ?? []
-      rows.append(Row(name: name, value: reveals ? value : hidden, files: files, services: readers.map(\.name)))
+    }
+    let parsed: [String: EnvFile] = inputs.texts.mapValues(EnvFile.init)
+    for (name, value) in running.variableValues() {
+      guard let route: VariableWiring.Route = inputs.wiring?.routes[name] else { continue }
+      let files: [String] = inputs.wiring?.files(of: name, in: parsed) ?? []
+      rows.append(Row(name: name, value: reveals ? value : hidden, files: files, services: readers[route.secret] ?? []))
       for slot in route.slots where slot.hasSuffix("/" + name) { slots[slot] = nil }
     }
     for (slot, text) in slots.sorted(by: { $0.key < $1.key }) {

@@ -12,6 +12,7 @@ struct EnvFile {
 
   private let bytes: [UInt8]
   private var lines: [Line] = []
+  private var values: [String: String] = [:]
 
   init(_ text: String) {
     bytes = Array(text.utf8)
@@ -24,6 +25,7 @@ struct EnvFile {
       } else {
         let line: Line = Self.line(at: rest)
         lines.append(line)
+        values[line.name] = line.value
         rest = rest.dropFirst(max(1, line.range.count))
       }
     }
@@ -31,17 +33,27 @@ struct EnvFile {
 
   var names: [String] { lines.map(\.name) }
 
-  func value(of name: String) -> String? { lines.last { $0.name == name }?.value }
+  func value(of name: String) -> String? { values[name] }
 
   /// The text in which the variable has exactly this value, or is gone.
-  func setting(_ name: String, to value: String?) -> String {
-    let assignment: [UInt8] = value.map { Array("\(name)=\"".utf8) + Self.escaped($0) + [UInt8(ascii: "\"")] } ?? []
-    let own: [Line] = lines.filter { $0.name == name }
-    var result: [UInt8] = bytes
-    for line in own.reversed() { result.replaceSubrange(line.range, with: assignment) }
-    if own.isEmpty, value != nil {
+  func setting(_ name: String, to value: String?) -> String { setting([name: value]) }
+
+  /// The same for several variables. New ones come last, in the order of their names.
+  func setting(_ changes: [String: String?]) -> String {
+    func assignment(_ name: String, _ value: String?) -> [UInt8] {
+      value.map { Array("\(name)=\"".utf8) + Self.escaped($0) + [UInt8(ascii: "\"")] } ?? []
+    }
+    var result: [UInt8] = []
+    var copied: Int = 0
+    for line in lines {
+      guard let value: String? = changes[line.name] else { continue }
+      result += bytes[copied..<line.range.lowerBound] + assignment(line.name, value)
+      copied = line.range.upperBound
+    }
+    result += bytes[copied...]
+    for (name, value) in changes.sorted(by: { $0.key < $1.key }) where values[name] == nil && value != nil {
       if let last: UInt8 = result.last, last != 0x0A { result.append(0x0A) }
-      result += assignment + [0x0A]
+      result += assignment(name, value) + [0x0A]
     }
     return String(decoding: result, as: UTF8.self)
   }

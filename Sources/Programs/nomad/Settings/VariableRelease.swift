@@ -6,6 +6,7 @@ import HTTP
 /// from the changed files.
 struct VariableRelease {
   private let running: RunningApplication
+  private let runningValues: [String: String]
   private var job: JobView
   private var inputs: PrivateInputs
   private var wiring: VariableWiring
@@ -27,6 +28,7 @@ struct VariableRelease {
       throw ClientError(text: "the cluster does not know where this release's variables go; run 'nomad deploy' once")
     }
     self.running = running
+    runningValues = running.variableValues()
     job = JobView(json: current.json.without("VersionTag", "Stable", "Origin"))
     inputs = running.privateInputs
     wiring = known
@@ -36,7 +38,7 @@ struct VariableRelease {
   /// `file` takes a variable that no file has yet.
   mutating func set(_ name: String, to value: String, in file: String?) throws {
     try requireFree(name)
-    var files: [String] = wiring.files(of: name, in: inputs.texts)
+    var files: [String] = wiring.files(of: name, in: inputs.texts.mapValues(EnvFile.init))
     if files.isEmpty {
       files = [try home(ofNew: name, chosen: file)]
     } else if let file, !files.contains(file) {
@@ -71,7 +73,7 @@ struct VariableRelease {
     guard !wiring.referenced.contains(name) else {
       throw ClientError(text: "the files refer to ${\(name)}; give it another value, or take it out there and deploy")
     }
-    let files: [String] = wiring.files(of: name, in: inputs.texts)
+    let files: [String] = wiring.files(of: name, in: inputs.texts.mapValues(EnvFile.init))
     guard wiring.routes[name] != nil || files.contains(where: { wiring.mounted[$0] != nil }) else {
       throw isInComposeFile(name) ? unreachable(name) : ClientError(text: "no service has \(name); see 'nomad env'")
     }
@@ -122,7 +124,7 @@ struct VariableRelease {
   /// Changes the remembered files, and keeps what a deploy needs to tell an outdated file from a new one.
   private mutating func record(_ name: String, _ value: String?, in files: [String]) {
     var former: Set<String> = inputs.edits[name]?.former ?? []
-    if let now: String = running.value(of: name) { former.insert(VariableEdit.mark(now)) }
+    if let now: String = runningValues[name] { former.insert(VariableEdit.mark(now)) }
     if let exported: String = inputs.exported.removeValue(forKey: name) { former.insert(exported) }
     for path in files {
       let file: EnvFile = EnvFile(inputs.texts[path] ?? "")

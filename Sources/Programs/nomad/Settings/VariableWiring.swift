@@ -23,8 +23,8 @@ struct VariableWiring: Equatable {
   var mounted: [String: String] = [:]
 
   /// The files whose lines give a variable its value.
-  func files(of name: String, in texts: [String: String]) -> [String] {
-    let own: [String] = readers.keys.filter { EnvFile(texts[$0] ?? "").value(of: name) != nil }
+  func files(of name: String, in parsed: [String: EnvFile]) -> [String] {
+    let own: [String] = readers.keys.filter { parsed[$0]?.value(of: name) != nil }
     return Set(own + (referenced.contains(name) ? [".env"] : [])).sorted()
   }
 }
@@ -73,10 +73,11 @@ extension JobView {
 }
 
 extension RunningApplication {
-  /// The value that the tasks have for a variable; nil if it is empty, or not set.
-  func value(of name: String) -> String? {
-    guard let secret: String = privateInputs.wiring?.routes[name]?.secret, let current else { return nil }
-    return SecretReferences.items(of: current).filter { ApplicationSecrets.secret(of: $0) == secret }.max()
-      .flatMap { variable.items[$0] }
+  /// The values that the tasks have for the variables, without those that are empty. It reads the whole job.
+  func variableValues() -> [String: String] {
+    guard let wiring: VariableWiring = privateInputs.wiring, let current else { return [:] }
+    let items: [String: String] = Dictionary(
+      SecretReferences.items(of: current).map { (ApplicationSecrets.secret(of: $0), $0) }, uniquingKeysWith: max)
+    return wiring.routes.compactMapValues { route in items[route.secret].flatMap { variable.items[$0] } }
   }
 }

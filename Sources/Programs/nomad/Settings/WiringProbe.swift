@@ -50,22 +50,22 @@ struct WiringProbe {
 
   /// Returns false, and adds nothing, if these variables change more than their own values.
   private func follow(_ names: [String], into wiring: inout VariableWiring) -> Bool {
-    var edited: [String: String] = [:]
+    let parsed: [String: EnvFile] = texts.mapValues(EnvFile.init)
+    var changes: [String: [String: String?]] = [:]
     var marks: [String: String] = [:]
     var host: ComposeHost = host
     for (number, name) in names.enumerated() {
       let isNew: Bool = name.hasPrefix(Self.newLine)
-      let files: [String] = isNew ? [String(name.dropFirst())] : wiring.files(of: name, in: texts)
-      let former: String? = files.lazy.compactMap { EnvFile(texts[$0] ?? "").value(of: name) }.first
+      let files: [String] = isNew ? [String(name.dropFirst())] : wiring.files(of: name, in: parsed)
+      let former: String? = files.lazy.compactMap { parsed[$0]?.value(of: name) }.first
       // The former value stays in it, because the conversion looks for the names of services there.
       let mark: String = (former ?? host.environment[name] ?? "") + " probe \(number)."
       marks[mark] = name
       if wiring.referenced.contains(name) { host.environment[name] = nil }
-      for path in files {
-        let file: EnvFile = EnvFile(edited[path] ?? texts[path] ?? "")
-        edited[path] = file.setting(isNew ? "NOMADD_PROBE_\(number)" : name, to: mark)
-      }
+      for path in files { changes[path, default: [:]][isNew ? "NOMADD_PROBE_\(number)" : name] = mark }
     }
+    var edited: [String: String] = [:]
+    for (path, values) in changes { edited[path] = (parsed[path] ?? EnvFile("")).setting(values) }
     let machine: ComposeHost = self.host
     host.read = { [edited] path in edited[machine.key(of: path)].map { Array($0.utf8) } ?? machine.read(path) }
     host.remembered = { [edited] path in edited[machine.key(of: path)] ?? machine.remembered(path) }
@@ -77,12 +77,13 @@ struct WiringProbe {
     else { return false }
 
     let slots: [String: String] = JobView(json: .object(probe.job)).environmentSlots
+    let slotsByText: [String?: [String]] = Dictionary(grouping: slots.keys) { slots[$0] }
     var expected: [String: String] = job.environmentSlots
     var found: VariableWiring = wiring
     for secret in probe.conversion.secrets {
       if let name: String = marks[secret.value] {
         let reference: String = SecretReferences.reference(to: items[secret.name] ?? secret.name)
-        let own: [String] = slots.filter { $0.value == reference }.keys.sorted()
+        let own: [String] = slotsByText[reference]?.sorted() ?? []
         for slot in own { expected[slot] = reference }
         if name.hasPrefix(Self.newLine) {
           found.readers[String(name.dropFirst())] = own.map { String($0[...($0.lastIndex(of: "/") ?? $0.startIndex)]) }
