@@ -1,5 +1,11 @@
-"""A running, secured cluster is upgraded from the programs of --old-bin, one agent at a time. See .ci/gates/upgrade."""
+"""A running, secured cluster is upgraded from the programs of --old-bin, one agent at a time, while it takes writes and
+answers DNS. See .ci/gates/upgrade.
+"""
+import concurrent.futures
+import contextlib
+import itertools
 import json
+import threading
 
 import pytest
 
@@ -33,6 +39,25 @@ def resolves(client, name):
     return client.run(f"dig +short +tries=1 @127.0.0.1 -p 4653 {name}.service.nomad || true")[:1].isdigit()
 
 
+@contextlib.contextmanager
+def repeating(*actions):
+    """Calls each action with 0, 1, 2 and so on, in a thread of its own. Yields, for each, the list of its results."""
+    ended, results = threading.Event(), [[] for _ in actions]
+
+    def repeat(action, found):
+        for number in itertools.takewhile(lambda _: not ended.is_set(), itertools.count()):
+            found.append(action(number))
+
+    with concurrent.futures.ThreadPoolExecutor(len(actions)) as pool:
+        threads = [pool.submit(repeat, *each) for each in zip(actions, results)]
+        try:
+            yield results
+        finally:
+            ended.set()
+        for thread in threads:
+            thread.result()
+
+
 def expect_program(machine, version):
     expect(machine.run("readlink /proc/$(cat /run/agent)/exe").strip(), f"{sandbox.HOME}/{version}/nomadd")
 
@@ -62,7 +87,8 @@ def test_upgrade_from_an_old_version(options):
         named.append(f"of-{label}")
 
     add_name("old")
-    for machine in machines:
+
+    def upgrade(machine):
         expect_program(machine, "old")
         if machine in cluster.servers:
             machine.run("nomad operator restart-check -wait 5m")
@@ -73,6 +99,20 @@ def test_upgrade_from_an_old_version(options):
             expect_value(reader, machine)
         cluster.check()
         add_name(machine.name)
+
+    def write(number):
+        return machines[number % len(machines)].attempt(f"{nomad} var put -force load/{number} a=b")[0] == 0
+
+    with repeating(write) as (writes,):
+        # A client does not answer while its own agent restarts.
+        with repeating(lambda _: resolves(client, "of-old")) as (answers,):
+            for machine in cluster.servers:
+                upgrade(machine)
+        upgrade(client)
+    print(f"{sum(writes)} of {len(writes)} writes were acknowledged, and {sum(answers)} of {len(answers)} names found.")
+    expect((any(writes), set(answers)), (True, {True}))
+    stored = {each["Path"] for each in first.api("/v1/vars")}
+    expect({f"load/{number}" for number, is_done in enumerate(writes) if is_done} - stored, set())
 
     for machine in machines:
         expect_value(first, machine)
