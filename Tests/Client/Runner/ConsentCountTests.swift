@@ -6,7 +6,7 @@ import Workload
 @testable import Client
 @testable import Runner
 
-/// How many public job files a client with default settings turns away. docs/reference/drivers.md says so.
+/// How many public job files a client with default settings turns away.
 @Suite struct ConsentCountTests {
   private static let id = RunnerHost.task("t", "").id
   /// The folder with those files, which this repository does not contain.
