@@ -154,6 +154,18 @@ import Testing
     check("maintenance:on", .answers("\n      - traefik.http.routers.page.rule=Host(`b.test`)\n"))
   }
 
+  @Test func `a rollback names the domains that it drops`() {
+    func version(_ number: Int64, _ rule: String) -> JSONValue {
+      let route: JSONValue = ["Tags": ["traefik.enable=true", .string("traefik.http.routers.r.rule=" + rule)]]
+      return ["ID": "shop", "Version": .integer(number), "TaskGroups": [["Name": "web", "Services": [route]]]]
+    }
+    let versions: JSONValue = [version(2, "Host(`a.test`) || Host(`b.test`)"), version(1, "Host(`a.test`)")]
+    agent.answers["/v1/job/shop/versions"] = ["Versions": versions]
+    agent.answers["/v1/job/shop/deployments"] = []
+    check("rollback 1", .asks("/v1/job/shop/revert"))
+    #expect(agent.errors.contains("Version 1 does not serve b.test.") && !agent.errors.contains("a.test"))
+  }
+
   @Test func `some of their spellings just work`() {
     agent.answers["/v1/job/shop/versions?diffs=false"] = ["Versions": []]
     check("rollback v1", .asks("/v1/job/shop/revert", #""JobVersion":1"#))

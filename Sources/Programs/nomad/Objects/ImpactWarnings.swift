@@ -359,6 +359,9 @@ struct ImpactWarnings {
     for name in current.taskGroups.map({ $0.name }) where !kept.contains(name) {
       sentences.append("Version \(number) has no \(name), so its instances stop.")
     }
+    for name in current.servedNames.subtracting(target.servedNames).sorted() {
+      sentences.append("Version \(number) does not serve \(name.withoutControls()).")
+    }
     for group in target.taskGroups {
       let name = group.name
       let count = group.count ?? 0

@@ -108,6 +108,8 @@ enum ForeignCommand {
           server { default_type text/html; return 503 "<h1>We will be back soon.</h1>\\n"; }
     END
     nomad deploy maintenance.yaml
+
+    To take it away, run: nomad remove -yes maintenance
     """,
     ["releases:info", "releases:output"]: "To see what each release has changed, run: nomad history -since 30d",
     ["ps:type", "ps:resize"]: "Set mem_limit or cpus for the service in compose.yaml, and run: nomad deploy",
