@@ -15,9 +15,13 @@ extension KeptMounts {
     let targets: [String] =
       task.mounts.map(\.destination) + task.keptPaths.map(\.destination)
       + config.volumes.compactMap { $0.fields(separatedBy: ":").dropFirst().first }
-    guard !targets.contains(where: { path.hasPrefix($0 + "/") || $0 == path + "-wal" || $0 == path + "-shm" }),
-      try await engine.loop.work(in: .disk, { try volume.holdsSQLite(mountedAt: path) })
-    else { return [] }
+    if targets.contains(where: { path.hasPrefix($0 + "/") || $0 == path + "-wal" || $0 == path + "-shm" }) { return [] }
+    if let former, former.predecessor.id == task.id.allocation {
+      // With other mounts, a restart would get another container, which lacks the files of this one.
+      guard former.hasMount(at: path + "-wal") else { return [] }
+    } else {
+      guard try await engine.loop.work(in: .disk, { try volume.holdsSQLite(mountedAt: path) }) else { return [] }
+    }
     let log: String = KeptVolume.sentEntry + "-wal"
     if let former, !volume.has(log), !former.hasMount(at: path + "-wal"),
       try await !Self.changes(of: former.id, at: path + "-wal", engine).isEmpty
