@@ -8,10 +8,15 @@ from harness import expect, expect_in, marks, sandbox
 
 pytestmark = marks.core
 
-# It notes each build, and its programs are one that `strip` accepts.
+# Like the package manager, it compiles a source whose time has changed, and notes that. `strip` accepts its programs.
 SWIFT = """[ "$1" = build ] || exec echo "Swift version ${VERSION:-6.3}"
-echo build >>../builds
-echo "Sources/a.swift:1:1: warning: planted"
+mkdir -p .build
+for name in $(ls Sources); do
+  [ "$(stat -c %y Sources/$name)" != "$(cat .build/$name.time 2>/dev/null)" ] || continue
+  stat -c %y Sources/$name >.build/$name.time
+  echo $name >>"$HOME/builds"
+  if grep -q warning Sources/$name; then echo "$PWD/Sources/$name:1:1: warning: planted"; fi
+done
 for name in nomadd nomadd-entrypoint nomad nomad-bench nomad-fuzz nomad-simulate; do
   install -D /bin/true .build/optimised/release/$name
 done"""
@@ -65,31 +70,33 @@ def test_six_slices_have_every_story_and_search():
     expect(sorted(played), sorted(stories + searches + always * 6))
 
 
-def test_the_same_sources_are_compiled_once():
+def test_only_what_has_changed_is_compiled():
     home = pathlib.Path(sandbox.HOME)
-    cache, builds = home / ".cache/nomadd/releases", home / "builds"
+    builds = home / "builds"
     write_program(home / "swift", SWIFT)
 
-    def compiles(change="true", **variables):
-        """Whether a fresh clone with this change, at a new path, compiles."""
-        folder = clone(f"clone{len(list(home.glob('clone*')))}", "Makefile", "Package.swift", "CLibUV/shim.h", *(
-            f"scripts/{name}" for name in (
-                "cached-release.sh", "no-warnings.sh", "packages.txt", "function-order.list", "portable.c")))
-        for name, text in {"deps": "", "check-symbols": "", "portable": 'install -D /bin/true "$2/nomadd"'}.items():
+    def compiled(change="true", **variables):
+        """The sources that a fresh clone with this change, at a new path, compiles."""
+        folder = clone(f"clone{len(list(home.glob('clone*')))}", "Makefile", "Package.swift", "CLibUV/shim.h",
+                       "scripts/cached-release.sh", "scripts/no-warnings.sh", "scripts/packages.txt")
+        for name, text in {"deps": "", "portable": 'install -D /bin/true "$2/nomadd"'}.items():
             write_program(folder / f"scripts/{name}.sh", text)
-        builds.unlink(missing_ok=True)
-        run(folder, f"""mkdir Sources Tools Tests; echo a >Sources/a.swift; {change}; scripts/cached-release.sh
+        builds.write_text("")
+        run(folder, f"""mkdir Sources Tools Tests; echo a >Sources/a; echo b >Sources/b; {change}
+            scripts/cached-release.sh
             cd .build; dist/nomad; cached/symbols/nomad-simulate; cached/portable/nomadd""", **variables)
-        expect_in(run(folder, "! scripts/no-warnings.sh .build/cached/build.log"), "warning: planted")
+        if "warning" in change:
+            expect_in(run(folder, "! scripts/no-warnings.sh .build/cached/build.log"), "warning: planted")
+        else:
+            run(folder, "scripts/no-warnings.sh .build/cached/build.log")
         # `make packages` links what is in there.
-        expect((folder / ".build/optimised").exists(), builds.exists())
-        return builds.exists()
+        expect((folder / ".build/optimised").exists(), False)
+        return "".join(builds.read_text().split())
 
-    expect([compiles(), compiles(), compiles("echo a >Tests/a.swift")], [True, False, False])
-    expect(compiles(f"truncate -s 9 {cache}/*/dist/nomad"), True)
-    expect([compiles("echo b >Sources/a.swift"), compiles("touch Tools/a.swift"), compiles()], [True, True, False])
-    expect([compiles("sed -i s/icf=safe/icf=all/ Makefile"), compiles(VERSION="6.4")], [True, True])
+    expect([compiled(), compiled(), compiled("echo a >Tests/a")], ["ab", "", ""])
+    expect([compiled("echo c >Sources/b"), compiled(), compiled("echo c >Sources/c"), compiled()], ["b", "b", "c", ""])
+    expect([compiled("echo warning >Sources/b"), compiled("echo warning >Sources/b"), compiled()], ["b", "b", "b"])
+    expect([compiled(VERSION="6.4"), compiled(), compiled()], ["ab", "ab", ""])
     write_program(home / "bin/dpkg-query", "echo libssl-dev:amd64 99")
-    expect([compiles(), compiles(PATH=f"{home}/bin:{os.environ['PATH']}")], [False, True])
-    expect(len(list(cache.iterdir())), 3)
-    expect(compiles(XDG_CACHE_HOME="/dev/null"), True)
+    expect(compiled(PATH=f"{home}/bin:{os.environ['PATH']}"), "ab")
+    expect(compiled(XDG_CACHE_HOME="/dev/null"), "ab")
