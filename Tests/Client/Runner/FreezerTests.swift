@@ -44,3 +44,21 @@ struct FreezerTests {
     }
   }
 }
+
+/// A stand-in for a kernel in which a group does not freeze until it has been thawed.
+@Suite struct StalledFreezerTests {
+  @Test(arguments: [1, 3])
+  func `an attempt to freeze that stalls is undone and retried`(stalls: Int) throws {
+    var (thaws, isOrdered) = (0, false)
+    let end = Loop.monotonicNow() + .seconds(30)
+    let isSettled = try Freezer.settle(until: end, isFrozen: { isOrdered && thaws >= stalls }) { freezes in
+      if isOrdered, !freezes { thaws += 1 }
+      isOrdered = freezes
+    }
+    #expect(isSettled && thaws == stalls)
+  }
+
+  @Test func `a group that never freezes is given up`() throws {
+    #expect(try !Freezer.settle(until: Loop.monotonicNow() + .milliseconds(200), isFrozen: { false }) { _ in })
+  }
+}

@@ -63,31 +63,35 @@ struct Freezer {
     let checkTime = {
       if Loop.monotonicNow() - began >= limit { throw VolumeFailure("the last changes were not copied " + advice) }
     }
-    guard try Self.settle(running, until: began + limit) else { throw VolumeFailure("a task did not freeze " + advice) }
+    let isSettled = try Self.settle(until: began + limit, isFrozen: { running.allSatisfy(Self.isFrozen) }) { freezes in
+      guard freezes else { return Self.thaw(running) }
+      for path in controls where !FileBytes.overwriteInPlace(path, with: Array(Self.frozen.utf8)) {
+        throw VolumeFailure(cannot: "pause a task with \(path)")
+      }
+    }
+    guard isSettled else { throw VolumeFailure("a task did not freeze " + advice) }
     try body(checkTime)
     try checkTime()
     guard groups.allSatisfy(Self.isFrozen) else { throw VolumeFailure("a task was resumed too early; try again") }
     return Loop.monotonicNow() - began
   }
 
-  /// Returns whether the groups were frozen before `end`.
+  /// Returns whether the groups were frozen before `end`. `order` tells the kernel to freeze them, or to thaw them.
   ///
   /// A process that waits in the kernel for a frozen one never freezes, as in an `exec` that must first end the other
   /// threads. So an attempt that stalls is undone. Each lasts twice as long as the last, to outlast a slow disk too.
-  private static func settle(_ groups: [String], until end: Instant) throws -> Bool {
+  static func settle(until end: Instant, isFrozen: () -> Bool, order: (_ freezes: Bool) throws -> Void) throws -> Bool {
     var patience: Interval = .milliseconds(50)
     var retry: Instant = Loop.monotonicNow() + patience
-    while !groups.allSatisfy(isFrozen) {
+    while !isFrozen() {
       guard Loop.monotonicNow() < end else { return false }
       if Loop.monotonicNow() >= retry {
-        thaw(groups)
+        try order(false)
         usleep(UInt32(min(patience.seconds / 2, 1) * 1_000_000))
         patience = patience * 2
         retry = Loop.monotonicNow() + patience
       }
-      for path in groups.map({ $0 + control }) where !FileBytes.overwriteInPlace(path, with: Array(frozen.utf8)) {
-        throw VolumeFailure(cannot: "pause a task with \(path)")
-      }
+      try order(true)
       usleep(2000)
     }
     return true
