@@ -8,6 +8,8 @@ from harness import Agent, Authority, eventually, expect, marks, sandbox, wait
 from network.private.speed import beside
 from network.private.stable import Shop, group
 
+# These are benchmarks, and have no limits to fail.
+pytestmark = marks.manual
 FILE_BYTES, READS = 250_000_000, 4
 CLIENT = 'client {{\nenabled = true\nservers = ["{server}"]\n}}\nplugin "raw_exec" {{ config {{ enabled = true }} }}\n'
 IDLE = {"ID": "idle", "TaskGroups": [{"Name": "g", "Tasks": [
