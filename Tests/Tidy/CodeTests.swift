@@ -95,26 +95,32 @@ import Testing
     #expect(places.filter { $0.value.count > 1 } == [:])
   }
 
-  /// The limit on files does not see a type that is spread over many. Lower a number when its type shrinks.
-  @Test func `no large type grows`() {
+  /// In a type whose mutating methods are spread over many files, each of them can change every field that is not
+  /// private. Give such state a type of its own, and lower the number here.
+  @Test func `no type shares more mutable fields`() {
     let limits = [
-      "AllocationMachine": 2351, "StateStore": 2352, "AgentMachine": 2340, "RaftMachine": 2100, "GossipMachine": 2000,
-      "RegionMachine": 2110, "APIRequest": 1800, "ServerCore": 1770, "RPCMachine": 1550,
+      "RaftMachine": 54, "GossipMachine": 44, "AgentMachine": 35, "RegionMachine": 33, "Heartbeats": 30,
+      "ServerMachine": 27, "AllocationMachine": 26, "SerfLayer": 25, "ServerCore": 24,
     ]
     let declaration = /\b(?:struct|class|enum|extension) (\w+)/
-    var sizes: [String: Int] = [:]
+    let field = /\s\s(?:public |package )?(?:internal\(set\) )?var [^{]*/
+    var fields: [String: Int] = [:]
+    var changers: [String: Set<String>] = [:]
     for file in SourceTree.sources {
       var type: String?
       for line in file.code {
         if !line.isEmpty, !line.hasPrefix(" "), let match = line.firstMatch(of: declaration) {
           type = String(match.1)
         }
-        if let type { sizes[type, default: 0] += 1 }
+        if let type, line.has(" var "), line.wholeMatch(of: field) != nil { fields[type, default: 0] += 1 }
+        if let type, line.has("mutating func") { changers[type, default: []].insert(file.path) }
         if !line.hasPrefix(" "), line.hasSuffix("}") { type = nil }
       }
     }
-    for (type, size) in sizes { #expect(size <= limits[type, default: 1500], "\(type) has \(size) lines") }
-    for type in limits.keys { #expect(sizes[type, default: 0] > 1500, "\(type) needs no limit of its own") }
+    for (type, count) in fields where changers[type, default: []].count > 5 {
+      #expect(count <= limits[type, default: 20], "\(type) shares \(count) mutable fields")
+    }
+    for (type, limit) in limits { #expect(fields[type] == limit, "set the limit of \(type) to its number of fields") }
   }
 
   @Test func `no file or line is too long`() {
