@@ -134,6 +134,8 @@ public struct APIHealthQuery: Hashable, Sendable {
   public var region: String
   /// Do not wait for a leader: the message is then `no leader` instead of `No cluster leader`.
   public var allowStale: Bool
+  /// The caller replaces servers that fail, so one that may have the last copy of the data must pass.
+  public var isForAutoscaling: Bool = false
 }
 
 /// A gossip keyring operation; keys are the decoded bytes.

@@ -236,7 +236,7 @@ extension AgentMachine {
     return LocalCallID(number: nextCall, host: host)
   }
 
-  private mutating func beginPendingCall(
+  mutating func beginPendingCall(
     _ id: HTTPRequestID, _ context: APIContext, _ kind: PendingCall.Kind = .reply
   ) -> LocalCallID {
     let call = makeCallID(for: context.host)
@@ -323,18 +323,7 @@ extension AgentMachine {
       case .success(let bytes): respond(pending.request, pending.context, .reply(bytes))
       case .failure(let error): respond(pending.request, pending.context, .failure(APIFailure(rpcError: error.text)))
       }
-    case .health(var answer):
-      switch result {
-      case .success(let bytes):
-        // The reply is the leader's address. Without a leader it is empty, which takes one byte in MessagePack.
-        answer.server =
-          bytes.count > 1
-          ? HealthAnswer.Check(isHealthy: true, message: "ok")
-          : HealthAnswer.Check(isHealthy: false, message: "no leader")
-      case .failure(let error): answer.server = HealthAnswer.Check(isHealthy: false, message: error.text)
-      }
-      answer.server = answer.server.map { addingTLSExpiry($0) }
-      respond(pending.request, pending.context, .health(answer))
+    case .health(let answer): respond(pending.request, pending.context, .health(completing(answer, with: result)))
     }
   }
 
@@ -379,34 +368,6 @@ extension AgentMachine {
     server?.withRegion(at: now, effects: &effects) { region, effects in
       region.changeKeyring(call, change, effects: &effects)
     }
-  }
-
-  private mutating func health(_ query: APIHealthQuery, _ id: HTTPRequestID, _ context: APIContext) {
-    var answer = HealthAnswer()
-    if query.client {
-      if client == nil {
-        answer.client = .init(isHealthy: false, message: "client not enabled")
-      } else if let refusal = client?.status.refusal, !refusal.isEmpty {
-        answer.client = .init(isHealthy: false, message: refusal)
-      } else {
-        let knowsServers = !(client?.status.servers.isEmpty ?? true)
-        answer.client = addingTLSExpiry(
-          .init(isHealthy: knowsServers, message: knowsServers ? "ok" : "no known servers"))
-      }
-    }
-    guard query.server else { return respond(id, context, .health(answer)) }
-    guard hasServer else {
-      answer.server = .init(isHealthy: false, message: "server not enabled")
-      return respond(id, context, .health(answer))
-    }
-    if let blockingReason = server?.writeStallReason(at: now) {
-      answer.server = .init(isHealthy: false, message: blockingReason)
-      return respond(id, context, .health(answer))
-    }
-    let call = beginPendingCall(id, context, .health(answer))
-    var body: [UInt8] = []
-    QueryOptions(region: query.region, allowStale: query.allowStale).pack(into: &body)
-    start(.statusLeader, body, call)
   }
 }
 

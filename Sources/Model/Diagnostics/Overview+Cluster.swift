@@ -79,6 +79,8 @@ extension Overview {
     public var remarks = ""
     /// While `state` is `forming`: the cluster has had a leader before, and the answering server lacks its data.
     public var hasFormed = false
+    /// Most clients have fallen silent together, so the leader marks none of them as down for now.
+    public var areClientsSilent: Bool = false
 
     public init() {}
 
@@ -95,6 +97,7 @@ extension Overview {
       field("StalledVoters", &stalledVoters)
       field("Needed", &quorumSize)
       field("Servers", &servers)
+      field("ClientsSilent", &areClientsSilent, .omitEmpty)
       field("Copies", &serversWithDuplicateID, .omitEmpty)
       field("DuplicateNames", &duplicateNames, .omitEmpty)
       field("FullDisks", &fullDisks, .omitEmpty)
@@ -176,6 +179,7 @@ extension Overview {
       if !serversWithDuplicateID.isEmpty, present > max(voters, expected) { found.append(idConflict) }
       if reachableVoters < voters || present < expected { found.append(missingServers) }
       if !stuckNonvoters.isEmpty { found.append(stuckNonvoterDiagnostic) }
+      if areClientsSilent { found.append(.silentClients) }
       if !duplicateNames.isEmpty { found.append(nameConflict) }
       if !fullDisks.isEmpty { found.append(nearlyFull) }
       if !lostRegions.isEmpty { found.append(missingRegions) }

@@ -91,6 +91,15 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   /// A server without TLS admits every address.
   case strangersAreAdmitted
 
+  // Bugs in outliving machines.
+
+  /// A leader marks its clients as down although most of them have fallen silent together.
+  case leaderNeverDoubts
+  /// A server that has met a cluster bootstraps another once that is out of sight.
+  case metClusterIsForgotten
+  /// A server passes its health check before it has a vote.
+  case healthyWithoutVote
+
   // Bugs in running jobs, one of each kind.
 
   /// A write is accepted although it is nested too deeply for a snapshot.
@@ -144,6 +153,7 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   package static let ofAccidents: [PlantedBug] = [
     .joinLimitEndsMembers, .movedVoterEvictsAnother, .formerAddressNotDialled, .ownAddressIsFinal,
     .restartForgetsFailed, .slowEntryHoldsUpAll, .idleClientStays, .strangersAreAdmitted,
+    .leaderNeverDoubts, .metClusterIsForgotten, .healthyWithoutVote,
   ]
   /// The bugs found by the simulation of moves, restores and pushes.
   package static let ofData: [PlantedBug] = [

@@ -18,6 +18,8 @@ public struct ServerHealth: Hashable, Sendable {
   public var isHealthy: Bool
   /// When the server became healthy.
   public var stableSince: Instant?
+  /// Whether the server answers, but stores nothing.
+  var isStalled: Bool = false
 
   /// Whether gossip does not show the server as alive, or Raft has not heard from it for `lostAfter`.
   var isLost: Bool { entry?.status != .alive || lastContact > Self.lostAfter }
@@ -45,27 +47,46 @@ struct AutopilotPlan {
   /// After this time gossip has shown a leader every server that runs. A server that is still missing was lost, or was
   /// pruned, while the leader itself was down, and gossip will never report it as failed.
   static let discoveryTime = Interval.minutes(1)
+  /// A voter that has not answered for this long may just have been switched off.
+  private static let silentAfter: Interval = .seconds(1)
 
   var next: Step? {
     let zones = settings.enableRedundancyZones ? self.zones : nil
+    // The cluster never shrinks below the size that the operator asked for: a dead server stays until its successor is
+    // ready.
+    let floor = max(Int(clamping: settings.minQuorum), min(expected, zones?.size ?? .max), 2)
+    let voters = health.count { $0.server.isVoter }
+    var ready = health.first { isReady($0) && (zones == nil || $0.entry?.zone.isEmpty ?? true) }
     switch zones?.step {
-    case .promote(let id): return .promote(id)
+    case .promote(let id): ready = health.first { $0.server.id == id }
     case .demote(let id): return .demote(id)
     case nil: break
     }
-    if let ready = health.first(where: { isReady($0) && (zones == nil || $0.entry?.zone.isEmpty ?? true) }) {
-      return .promote(ready.server.id)
+    guard settings.cleanupDeadServers else { return ready.map { .promote($0.server.id) } }
+    if let ready, let step = voters < floor ? .promote(ready.server.id) : step(makingRoomFor: ready) { return step }
+    return health.first { isDead($0) && (!$0.server.isVoter || voters > floor) }.map { .remove($0.server.id) }
+  }
+
+  /// A voter that has dropped out loses its vote just before its successor gets one. So a new server's vote proves that
+  /// the replacement is complete, and the quorum never grows to include a server that is gone. Nil while it is unclear
+  /// whether a voter has dropped out.
+  private func step(makingRoomFor successor: ServerHealth) -> Step? {
+    let others = health.filter { peer in
+      peer.server.isVoter && !peer.isLeader
+        && (!settings.enableRedundancyZones || peer.entry?.zone ?? "" == successor.entry?.zone ?? "")
     }
-    guard settings.cleanupDeadServers else { return nil }
-    // The cluster never shrinks below the size that the operator asked for: a dead server is replaced before it is
-    // removed.
-    let floor = max(Int(clamping: settings.minQuorum), min(expected, zones?.size ?? .max), 2)
-    let voters = health.count { $0.server.isVoter }
-    let dead = health.first { peer in
-      let isGone = peer.entry.map { $0.status == .failed } ?? (leadingFor >= Self.discoveryTime)
-      return isGone && peer.lastContact > ServerHealth.lostAfter && (!peer.server.isVoter || voters > floor)
+    if let dead = others.first(where: isDead) { return .remove(dead.server.id) }
+    // Gossip would add such a server again, so it stays as a non-voter until gossip gives it up or it recovers.
+    if let out = others.first(where: { $0.lastContact > ServerHealth.lostAfter || $0.isStalled }) {
+      return .demote(out.server.id)
     }
-    return dead.map { .remove($0.server.id) }
+    return others.contains { !$0.isHealthy && $0.lastContact > Self.silentAfter } ? nil : .promote(successor.server.id)
+  }
+
+  /// Whether neither Raft nor gossip hears from the server.
+  private func isDead(_ peer: ServerHealth) -> Bool {
+    let isGone = peer.entry.map { $0.status == .failed } ?? (leadingFor >= Self.discoveryTime)
+    return isGone && peer.lastContact > ServerHealth.lostAfter
   }
 
   /// A non-voter that may vote and has been stable for long enough.
@@ -85,7 +106,7 @@ struct AutopilotPlan {
 }
 
 extension RegionMachine {
-  private var autopilotSettings: AutopilotConfiguration { replicatedSettings.autopilot ?? configuration.autopilot }
+  var autopilotSettings: AutopilotConfiguration { replicatedSettings.autopilot ?? configuration.autopilot }
 
   /// How many servers the region is meant to have: this server's `bootstrap_expect` or, if that is 0 or 1, the largest
   /// that another server announces. It is 0 or 1 if no server has a higher value, and at most `reducedSize`.
@@ -111,10 +132,11 @@ extension RegionMachine {
       health.isLeader = false
       health.lastContact = peer?.lastContact ?? .hours(1)
       health.lastIndex = peer?.matchIndex ?? .none
+      health.isStalled = peer?.isStalled == true
       let behind = healthIndex.value - min(health.lastIndex.value, healthIndex.value)
       // Heartbeats are up to 200 ms apart, so a healthy server's last answer may be that old.
       health.isHealthy =
-        verified?.status == .alive && behind <= settings.maxTrailingLogs && peer?.isStalled != true
+        verified?.status == .alive && behind <= settings.maxTrailingLogs && !health.isStalled
         && health.lastContact <= settings.lastContactThreshold + .milliseconds(200)
       // A new leader has no history of its peers, and in a short log even a server that stores nothing is not far
       // behind. So a server is healthy only once it has stored an entry for this leader.
@@ -155,7 +177,7 @@ extension RegionMachine {
     switch plan.next {
     case .promote(let id): change(id, in: health, "Promoting server to voter", &effects) { .addVoter($0) }
     case .demote(let id):
-      change(id, in: health, "Demoting server, its redundancy zone has another voter", &effects) { .demote(id: $0.id) }
+      change(id, in: health, "Demoting server, another one votes in its place", &effects) { .demote(id: $0.id) }
     case .remove(let id):
       change(id, in: health, "Attempting removal of failed server node", &effects) { .remove(id: $0.id) }
     case nil: break
@@ -167,6 +189,8 @@ extension RegionMachine {
     _ change: (RaftServer) -> RaftConfigurationChange
   ) {
     guard let peer = health.first(where: { $0.server.id == id }) else { return }
+    // The steps of a replacement follow each other as fast as they are committed.
+    leaderState?.healthAt = now.instant + RegionLeaderState.retryInterval
     do throws(RaftError) {
       let server = RaftServer(id: id, address: peer.server.address)
       _ = try raft.changeConfiguration(change(server), at: now.instant, effects: &effects)

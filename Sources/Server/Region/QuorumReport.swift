@@ -96,7 +96,7 @@ extension RegionMachine {
       report.situation = Self.staleSoleVoterSummary
       report.remedy = Self.staleSoleVoterRemedy
     } else if configuration.isEmpty {
-      let opening = self.configuration.hasFormed ? "This server lacks its cluster's data" : "There is no cluster yet"
+      let opening = lacksClusterData ? "This server lacks its cluster's data" : "There is no cluster yet"
       report.obstacle = bootstrapText
       report.situation = "\(opening): \(report.obstacle)."
       if case .tooFew = bootstrap.bootstrapStatus { report.lacksOnlyServers = true }
@@ -145,6 +145,9 @@ extension RegionMachine {
     return report
   }
 
+  /// Whether this server knows that its cluster has formed, although it has no log.
+  public var lacksClusterData: Bool { configuration.hasFormed || bootstrap.bootstrapStatus == .metCluster }
+
   /// Whether a live server with another ID now has this server's address, as after the loss of a data directory.
   private func isReplaced(_ server: RaftServer) -> Bool {
     server.id != server.address
@@ -156,7 +159,7 @@ extension RegionMachine {
 
   /// Raft takes precedence over gossip: a refused connection is known at once, and gossip needs up to 45 s to call a
   /// silent server failed.
-  private func isReachable(_ server: RaftServer) -> Bool {
+  func isReachable(_ server: RaftServer) -> Bool {
     if server.id == configuration.raftID { return true }
     if isReplaced(server) || unresponsiveServers.contains(server.id) { return false }
     // A vote waits for the disk, so a server with a hanging disk seems silent in an election.
@@ -189,6 +192,7 @@ extension RegionMachine {
       "A host that refuses the connection counts for \(Int(JoinAddresses.refusalGracePeriod.seconds)) seconds, a "
         + "silent one until it answers. Start those servers, or correct retry_join. If you know that no cluster runs "
         + "there, run 'nomad server bootstrap' against this server."
+    case .metCluster: Self.metClusterRemedy
     case .joinsCluster(let name): "If this lasts, see 'nomad operator quorum' on \(name)."
     case .waitsForLeader where configuration.hasFormed:
       "If other servers have a leader, run 'nomadd join' here with a token of theirs. If a majority has lost or "

@@ -23,6 +23,8 @@ struct RegionLeaderState: Sendable {
   private var yieldDelay = Self.yieldDelayMin
   /// Whether this server has logged that it leads only because no higher-priority server can.
   var isFallbackLeader = false
+  /// Whether most clients have fallen silent together.
+  var areClientsSilent: Bool = false
   /// When each server, by Raft ID, became healthy.
   var healthySince: [String: Instant] = [:]
   /// The last log index at the previous health check. Later entries may still be in flight, so they do not count as
@@ -98,6 +100,7 @@ extension RegionMachine {
       effects.log.log(.info, "nomad", "cluster leadership lost")
       leaderState = nil
       departed = [:]
+      announce(&effects)
     case .leaderChanged(let leader):
       if let leader {
         if leader.address != lastLeader { previousLeader = lastLeader }

@@ -17,6 +17,9 @@ extension RegionMachine {
       // is left to the Nomad servers anyway.
       let mayHaveCluster = entry.isNomad && configuration.bootstrapExpect == 1 && nomadVoters[entry.id]?.addresses != []
       peer.isEstablished = !entry.cluster.isEmpty || mayHaveCluster
+      if configuration.testOverrides.plantedBug != .metClusterIsForgotten, !mixesClusters {
+        peer.knownCluster = entry.cluster.isEmpty ? entry.metCluster : entry.cluster
+      }
       return peer
     }
     var view = BootstrapView(
@@ -28,15 +31,13 @@ extension RegionMachine {
     return view
   }
 
-  /// `nomad server bootstrap`: the operator declares that no server runs at the unreachable addresses. Returns why that
-  /// does not help, in which case nothing has changed.
+  /// `nomad server bootstrap`: the operator declares that no cluster runs out of sight, neither at the unreachable
+  /// addresses nor the one that this server has met. Returns why that does not help, in which case nothing has changed.
   public mutating func forceBootstrap(effects: inout Effects) -> String? {
-    switch bootstrap.bootstrapStatus {
-    case .ready, .notJoined, .tooManyOutside: break
-    case .finished: return "this server belongs to a cluster already"
-    case .waitsForLeader, .tooFew, .conflicting, .leftToPeer, .joinsCluster: return bootstrapText
-    }
-    effects.log.log(.warn, "nomad", "bootstrap: an operator confirmed that no server runs at the unreachable addresses")
+    guard !bootstrap.isFinished else { return "this server belongs to a cluster already" }
+    let forced = bootstrap.forcedStatus
+    guard forced == .ready else { return text(of: forced) }
+    effects.log.log(.warn, "nomad", "bootstrap: an operator confirmed that no cluster runs out of this server's reach")
     joins.isForced = true
     updateBootstrapView(&effects)
     return nil
@@ -46,6 +47,7 @@ extension RegionMachine {
   public mutating func updateBootstrapView(_ effects: inout Effects) {
     guard !bootstrap.isFinished else { return }
     bootstrap.update(view: bootstrapView, at: now.instant, random: &effects.random)
+    announce(&effects)
     let bootstrapStatus = bootstrap.bootstrapStatus
     guard bootstrapStatus != status.bootstrap else { return }
     status.bootstrap = bootstrapStatus
@@ -58,6 +60,7 @@ extension RegionMachine {
           "own": "\(configuration.bootstrapExpect)", "set_in": configuration.bootstrapExpectSource,
           "members": names.joined(separator: ","),
         ])
+    case .metCluster: effects.log.log(.error, "nomad", "bootstrap: \(bootstrapText)", ["remedy": Self.metClusterRemedy])
     case .ready, .waitsForLeader, .tooFew, .notJoined, .tooManyOutside, .leftToPeer, .joinsCluster, .finished:
       effects.log.log(.info, "nomad", "bootstrap: \(bootstrapText)")
     }
@@ -173,9 +176,16 @@ extension RegionMachine {
     return reasons.isEmpty ? nil : "no yes came from " + reasons.prefix(8).joined(separator: ", ")
   }
 
-  var bootstrapText: String {
+  static let metClusterRemedy: String =
+    "Start the former servers. If only a minority of them is left, run 'nomadd operator raft recover' on one. If none "
+    + "is, restore a backup with 'nomadd rebuild' on an empty host. To start an empty cluster on purpose, run 'nomad "
+    + "server bootstrap' here."
+
+  var bootstrapText: String { text(of: bootstrap.bootstrapStatus) }
+
+  private func text(of status: BootstrapMachine.BootstrapStatus) -> String {
     let expect = configuration.bootstrapExpect
-    switch bootstrap.bootstrapStatus {
+    switch status {
     case .ready:
       guard let reason = addressConflict ?? refusals else {
         return "all expected servers are present, agreeing on the first configuration"
@@ -188,6 +198,9 @@ extension RegionMachine {
     case .notJoined where !configuration.join.hasEntries: return "waiting for an answer from the servers in Consul"
     case .notJoined: return "waiting for an answer from the servers in retry_join"
     case .joinsCluster(let name): return "\(name) belongs to a cluster already; waiting to be added by its leader"
+    case .metCluster:
+      return "the cluster \(bootstrap.metCluster) ran here, and none of its servers can be reached; not replacing it "
+        + "by an empty one"
     case .conflicting(let names):
       return
         "bootstrap_expect is \(expect) here but not on \(names.joined(separator: ", ")); set the same number on all"

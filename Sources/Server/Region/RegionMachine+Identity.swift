@@ -25,7 +25,8 @@ extension RegionMachine {
     let wanted = Announcement(
       cluster: cluster ?? announcement.cluster, build: build,
       isFounder: announcement.isFounder || configuration.isFounder(of: raft.configuration), expiries: expiries,
-      replicationProblem: replicationProblem)
+      replicationProblem: replicationProblem, metCluster: raft.isPristine ? bootstrap.metCluster : "",
+      areClientsSilent: leaderState?.areClientsSilent ?? false)
     guard wanted != announcement else { return }
     if build != self.build {
       effects.log.log(.info, "nomad", "announcing the build of the region's Nomad servers", ["build": build])
@@ -43,6 +44,17 @@ extension RegionMachine {
   public mutating func announce(expiries: String, effects: inout Effects) {
     self.expiries = expiries
     announce(&effects)
+  }
+
+  /// Tells the other servers whether this leader misses most of its clients, so that each can say so in its status.
+  public mutating func announce(areClientsSilent: Bool, effects: inout Effects) {
+    leaderState?.areClientsSilent = areClientsSilent
+    announce(&effects)
+  }
+
+  /// Whether the leader has announced that most clients have fallen silent together.
+  public var areClientsSilent: Bool {
+    directory.localAlive.contains { $0.areClientsSilent && "\($0.address)" == raft.leader?.address }
   }
 
   /// Recomputes which servers belong to this cluster and their addresses, and updates Raft and the clients' server

@@ -92,6 +92,20 @@ extension RegionMachine {
     }
   }
 
+  /// Transfers leadership because the other servers cannot reach this one. The successor answers Raft's requests, so
+  /// connections to it work.
+  public mutating func giveWay(effects: inout Effects) {
+    guard let successor, !hasPendingOperatorTransfer else { return }
+    do throws(RaftError) {
+      try raft.transferLeadership(to: successor, at: now.instant, effects: &effects)
+      effects.log.log(
+        .error, "nomad", "no other server can reach this leader, transferring leadership",
+        ["id": successor, "remedy": "allow incoming connections to \(configuration.raftAddress)"])
+    } catch {
+      effects.log.log(.debug, "nomad", "cannot transfer leadership yet", ["error": error.text])
+    }
+  }
+
   /// Warns that a lower-priority server leads. The warning is not repeated until a better server has been available.
   private mutating func warnAboutLeading(_ effects: inout Effects) {
     guard leaderState?.isFallbackLeader == false else { return }

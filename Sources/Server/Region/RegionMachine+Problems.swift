@@ -38,19 +38,6 @@ extension RegionMachine {
     return blocked.isEmpty ? [] : directory.localAlive.map(\.gossipName).filter { blocked.contains($0) }
   }
 
-  /// Why this server is not healthy although it may know a leader; nil if its writes reach a majority, as far as it
-  /// knows.
-  public var writeStallReason: String? {
-    if let stall = raft.diskStall(at: now.instant) {
-      return "this server's disk has not completed a write for \(Int(stall.seconds)) seconds"
-    }
-    let stalled = raft.stalledServers(at: now.instant)
-    guard !stalled.isEmpty else { return nil }
-    if stalled.contains(configuration.raftID) { return "this server does not store the leader's writes" }
-    let storing = quorumReport.servers.count { $0.isVoter && $0.isReachable && !$0.isStalled }
-    return storing < raft.configuration.quorum ? "no majority of the servers stores the leader's writes" : nil
-  }
-
   mutating func announceProblem(_ effects: inout Effects) {
     var current = ReplicationProblem(isDiskHanging: raft.diskStall(at: now.instant) != nil)
     current.isDiskNearlyFull = replicationProblem.isDiskNearlyFull

@@ -93,6 +93,8 @@ public struct RegionMachine {
     var isFounder: Bool
     var expiries = ""
     var replicationProblem = ReplicationProblem()
+    var metCluster: String = ""
+    var areClientsSilent: Bool = false
   }
 
   /// `facts` come from the restored state.
@@ -119,6 +121,7 @@ public struct RegionMachine {
     announcement = Announcement(
       cluster: raft.cluster ?? facts.cluster, build: configuration.build,
       isFounder: configuration.isFounder(of: raft.configuration))
+    if raft.isPristine { announcement.metCluster = restored.bootstrap.metCluster }
     membership = MembershipMachine(
       configuration: .of(configuration, announcement),
       cipher: configuration.keyring,

@@ -48,6 +48,10 @@ public struct ServerEntry: Hashable, Sendable {
   public var release: String
   /// ID of the cluster that the server belongs to; empty before there is one, and for Nomad servers.
   public var cluster: String
+  /// The tag `met` of a server without a cluster: its `BootstrapRecord.metCluster`.
+  public var metCluster: String
+  /// Whether the tag `unheard` is present: the server leads, and most clients have fallen silent together.
+  public var areClientsSilent: Bool
   /// The tag `expires`: which of the server's credentials are about to expire, in the text form of `Expiry`; mostly
   /// empty.
   public var expiries: String
@@ -93,6 +97,9 @@ public struct ServerEntry: Hashable, Sendable {
     nomaddVersion = try integer("nomadd", absent: 0)
     release = tags["nomadd_version"] ?? ""
     cluster = tags["cluster"] ?? ""
+    // It is stored and announced again, so it must be no longer than a real ID.
+    metCluster = String(decoding: (tags["met"] ?? "").utf8.prefix(NodeID.textLength), as: UTF8.self)
+    areClientsSilent = tags["unheard"] != nil
     expiries = tags["expires"] ?? ""
     isDiskHanging = tags["disk_hangs"] != nil
     isDiskNearlyFull = tags["disk_full"] != nil
@@ -136,7 +143,12 @@ public struct ServerEntry: Hashable, Sendable {
       "nomadd": "\(RegionMachine.protocolVersion)",
     ]
     if configuration.testOverrides.isNomad { tags["nomadd"] = nil }
-    if let cluster = announcement.cluster { tags["cluster"] = cluster }
+    if let cluster = announcement.cluster {
+      tags["cluster"] = cluster
+    } else if !announcement.metCluster.isEmpty {
+      tags["met"] = announcement.metCluster
+    }
+    if announcement.areClientsSilent { tags["unheard"] = "1" }
     if !configuration.release.isEmpty { tags["nomadd_version"] = configuration.release }
     if !configuration.revision.isEmpty { tags["revision"] = configuration.revision }
     if configuration.bootstrapExpect != 0 { tags["expect"] = "\(configuration.bootstrapExpect)" }

@@ -8,12 +8,8 @@ import Wire
 
 /// Commands and accessors for the enclosing agent.
 extension ServerMachine {
-  /// The reason why this server is unhealthy even if it knows a leader; nil if no known problem blocks writes to disk.
-  public mutating func writeStallReason(at now: Moment) -> String? {
-    core.advance(to: now)
-    return core.region.writeStallReason
-  }
-
+  /// See `RegionMachine.awaitsVote`. Asking `region` from another module would copy all of it.
+  public var awaitsVote: Bool { core.region.awaitsVote }
   /// The server's settings, fixed at startup.
   public var configuration: ServerConfiguration { core.configuration }
   /// The server's view of members and leader, borrowed and not copied.

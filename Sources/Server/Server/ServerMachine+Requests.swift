@@ -50,6 +50,7 @@ extension ServerMachine {
     }
     var reader = MessagePackReader(request.body)
     request.options = try QueryOptions(&reader)
+    if request.options.forwarded { reachability.wasReached = true }
     let ownName = core.configuration.region.name
     if case .everyServer = row { request.options.region = ownName }
     // A server's own call to a client, relayed through this server, carries no query options and thus no region.

@@ -23,6 +23,7 @@ public struct ServerMachine {
   var status = StatusService()
   var nodes = NodeService()
   var operators = OperatorService()
+  var reachability: ReachabilityCheck = .init()
   var evaluations = EvaluationService()
   var jobs = JobService()
   var planning = PlanningService()

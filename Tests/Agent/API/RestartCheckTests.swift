@@ -49,6 +49,13 @@ import Testing
     #expect(text == "No: s3.global is not a voter yet; 2 of 2 voters are healthy, and 2 must stay up\n")
   }
 
+  @Test func `says yes once a successor has taken the vote of a lost server`() {
+    let voters = ["s1", "s2", "s4"].map { Self.server($0) }
+    let members = Self.members([("s1", "alive"), ("s2", "alive"), ("s3", "failed"), ("s4", "alive")])
+    #expect(check(Self.health(voters), members).0 == 0)
+    #expect(check(Self.health(voters + [Self.server("s3", #","Healthy":false,"Voter":false"#)]), members).0 == 0)
+  }
+
   @Test func `says no when gossip has a server that Raft lacks`() {
     let (code, text) = check(Self.health([Self.server("s1"), Self.server("s2"), Self.server("s4")]))
     #expect(code == 1)

@@ -52,6 +52,28 @@ import Wire
     #expect(next(rest + [try server("c"), dead], settings) == nil)
   }
 
+  @Test func `a lost voter gives up its vote just before its successor gets one`() throws {
+    let (rest, new) = ([try server("a"), try server("b")], try server("new", voter: false))
+    #expect(next(rest + [try server("d", .failed, stableFor: nil, lastContact: .minutes(1)), new]) == .remove("d"))
+    var silent = try server("d", stableFor: nil, lastContact: .seconds(11))
+    silent.isHealthy = false
+    #expect(next(rest + [silent, new]) == .demote("d"))
+    silent.server.suffrage = .nonvoter
+    #expect(next(rest + [silent, new]) == .promote("new"))
+  }
+
+  @Test func `a successor waits while it is unclear whether a voter is lost`() throws {
+    var silent = try server("d", stableFor: nil, lastContact: .seconds(3))
+    silent.isHealthy = false
+    #expect(next([try server("a"), try server("b"), silent, try server("new", voter: false)]) == nil)
+  }
+
+  @Test func `one successor takes the vote of only one lost server`() throws {
+    let lost = try server("e", .failed, stableFor: nil, lastContact: .minutes(1))
+    let servers = [try server("a"), try server("b"), try server("c"), lost, try server("new", voter: false)]
+    #expect(next(servers, expected: 5) == .promote("new"))
+  }
+
   @Test func `a silent server that gossip has forgotten is removed, once the leader would know of it`() throws {
     let forgotten = try server("d", nil, stableFor: nil, lastContact: .hours(1))
     let servers = [try server("a"), try server("b"), try server("c"), forgotten]

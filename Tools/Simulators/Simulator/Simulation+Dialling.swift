@@ -37,7 +37,7 @@ extension Simulation {
   }
 
   private func isSilent(_ target: VirtualAgent, to stream: VirtualStream) -> Bool {
-    target.isWithoutPower || isCut(from: stream.dialer.agent, to: target.number)
+    target.isWithoutPower || target.dropsIncoming || isCut(from: stream.dialer.agent, to: target.number)
       || isCut(from: target.number, to: stream.dialer.agent) || random.chance(conditions.loss)
   }
 

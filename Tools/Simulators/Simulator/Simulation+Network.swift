@@ -60,7 +60,8 @@ extension Simulation {
   }
 
   func deliver(_ bytes: [UInt8], to: SocketAddress, from: SocketAddress) {
-    guard to.port == AgentPlan.gossipPort, let agent = agentsByHost[to.host], agent.isServing else { return }
+    guard to.port == AgentPlan.gossipPort, let agent = agentsByHost[to.host], agent.isServing, !agent.dropsIncoming
+    else { return }
     turn(agent) { $0.handleDatagram(bytes.bytes, from: from, at: $1) }
   }
 
@@ -131,7 +132,8 @@ extension Simulation {
     let agent = agents[stream[side].agent]
     // Another machine at the same address answers for one that is gone, with a reset.
     let hasSuccessor = agentsByHost[(side == .dialer ? stream.source : stream.target).host] !== agent
-    if agent.isWithoutPower && !hasSuccessor || isCut(from: stream[side.other].agent, to: agent.number) {
+    let isDropped = side == .acceptor && agent.dropsIncoming || isCut(from: stream[side.other].agent, to: agent.number)
+    if agent.isWithoutPower && !hasSuccessor || isDropped {
       // Resets are not retransmitted; everything else is.
       if case .end(.reset) = item { return stream[side].removeNext() }
       return queue.push(.arrival(stream, side), at: stream[side].retransmit(at: now))

@@ -96,6 +96,8 @@ public final class VirtualAgent {
   var dropsLargePacketsUntil = Instant.start
   /// Until this time, only packets that fit `Simulation.smallPacketBytes` reach this machine.
   var missesLargePacketsUntil = Instant.start
+  /// A firewall drops what arrives at its ports, while the connections that it opens itself work.
+  public var dropsIncoming: Bool = false
   var diskLatency = (Interval.microseconds(100), Interval.milliseconds(4))
 
   init(number: Int, plan: AgentPlan, random: inout RandomSource) {

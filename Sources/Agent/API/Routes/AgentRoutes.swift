@@ -8,7 +8,9 @@ import Workload
 extension APIRequest {
   static let agentRoutes: [Route] = [
     Route(.get, "/v1/agent/self", .agent(.agentRead, agentSelf), "Shows the configuration and statistics."),
-    Route(.get, "/v1/agent/health", .agent(.anyone, health), "Answers 500 if the server or the client is unhealthy."),
+    Route(
+      .get, "/v1/agent/health", .agent(.anyone, health),
+      "Answers 500 if the client is unhealthy, or if the server lacks a leader or its vote."),
     Route(
       .get, "/v1/metrics", .agent(.anyone, metrics),
       "Shows the metrics, as JSON or for Prometheus. Callers with a public address need agent:read.",
@@ -131,9 +133,11 @@ extension APIRequest {
     let types = query.all("type")
     let wantsServer = types.isEmpty ? settings.isServer : types.contains("server")
     let wantsClient = types.isEmpty ? settings.isClient : types.contains("client")
+    let isForAutoscaling = !query.all("autoscaling").isEmpty
     let checks = APIHealthQuery(
       server: wantsServer && settings.isServer, client: wantsClient && settings.isClient,
-      region: parameters.region, allowStale: parameters.allowStale)
+      region: parameters.region, allowStale: parameters.allowStale || isForAutoscaling,
+      isForAutoscaling: isForAutoscaling)
     let projection = Projection.health(server: wantsServer, client: wantsClient)
     // Checks for roles that this agent does not have need no call.
     guard checks.server || checks.client else {

@@ -5,10 +5,10 @@ import Flags
 enum BootstrapCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["server", "bootstrap"], synopsis: "Form a new cluster without the hosts that do not answer",
+      words: ["server", "bootstrap"], synopsis: "Form an empty cluster although another may exist",
       usage: "[options]",
-      help: "New servers wait while so many of their join addresses are silent that another cluster\n"
-        + "could be running there. If you know that none is, run this against one of them.\n"
+      help: "New servers wait if they have met a cluster, or if so many of their join addresses are silent\n"
+        + "that one could be running there. If you want an empty cluster anyway, run this against one of them.\n"
         + "It changes nothing where a cluster exists.\nNot in HashiCorp's Nomad CLI.", run: run)
   }
 

@@ -83,7 +83,9 @@ enum RestartCheck {
     let servers = health.servers
     let voters = servers.filter { $0.voter }
     var reasons: [String] = []
-    for server in servers where !server.healthy {
+    // A server that has lost its vote to a successor is not needed any more.
+    let isComplete = voters.count >= 3 && voters.allSatisfy { $0.healthy }
+    for server in servers where !server.healthy && !isComplete {
       reasons.append(
         "\(server.name) is not healthy (\(server.serfStatus), last contact "
           + "\(server.lastContact))")
@@ -92,12 +94,12 @@ enum RestartCheck {
     // A server's name is `<node>.<region>`.
     let region = servers.first?.name.split(separator: ".").last.map(String.init) ?? ""
     for member in members
-    where member.tags.region == region && ["alive", "failed"].contains(member.status)
-      && !known.contains(member.name)
+    where member.tags.region == region && !known.contains(member.name)
+      && (member.status == "alive" || member.status == "failed" && !isComplete)
     {
       reasons.append("\(member.name) is \(member.status) in gossip but not in Raft")
     }
-    for server in servers where !server.voter && ServerCommands.isConfiguredToVote(server, members) {
+    for server in servers where !server.voter && server.healthy && ServerCommands.isConfiguredToVote(server, members) {
       reasons.append("\(server.name) is not a voter yet")
     }
     let healthy = voters.count { $0.healthy }

@@ -145,6 +145,9 @@ extension BootstrapMachine {
     if let member = view.peers.first(where: { $0.isAlive && $0.isEstablished }) {
       return "\(configuration.name) waits to be added to the cluster of \(member.name)"
     }
+    if !record.metCluster.isEmpty, !view.isForced, !request.isForced {
+      return "\(configuration.name) has met the cluster \(record.metCluster), and forms no empty one in its place"
+    }
     if configuration.expect == 0 ? request.expect < 2 : configuration.expect != request.expect {
       return "\(configuration.name) has bootstrap_expect \(configuration.expect), not \(request.expect)"
     }

@@ -17,6 +17,8 @@ extension BootstrapMachine {
     case leftToPeer(name: String)
     /// Gossip shows a server that belongs to a cluster, whose leader will add this server.
     case joinsCluster(name: String)
+    /// This server has met a cluster that is now out of sight, and must not replace it by an empty one.
+    case metCluster
     case finished
   }
 
@@ -27,6 +29,7 @@ extension BootstrapMachine {
     if let member = view.peers.first(where: { $0.isAlive && $0.isEstablished }) {
       return .joinsCluster(name: member.name)
     }
+    if !record.metCluster.isEmpty, !view.isForced { return .metCluster }
     let conflicting = view.peers.filter(conflicts)
     if !conflicting.isEmpty { return .conflicting(names: conflicting.map(\.name)) }
     let present = candidates.count + 1
@@ -45,6 +48,13 @@ extension BootstrapMachine {
       return .tooManyOutside(names: outside.map(\.name), joinAddresses: view.unreachedJoinAddresses)
     }
     return .ready
+  }
+
+  /// What `bootstrapStatus` would be after `nomad server bootstrap`.
+  var forcedStatus: BootstrapStatus {
+    var forced = self
+    forced.view.isForced = true
+    return forced.bootstrapStatus
   }
 
   /// Whether the peer's bootstrap settings prevent this server from bootstrapping. Different `bootstrap_expect` values

@@ -144,6 +144,9 @@ public struct BootstrapMachine: Sendable {
   /// The ID of the cluster that was agreed on. Nil for a server that bootstraps alone, and generates the ID itself.
   public var promisedCluster: String? { record.promise?.cluster }
 
+  /// See `BootstrapRecord.metCluster`.
+  public var metCluster: String { record.metCluster }
+
   /// When to call `handleTimeout` next; nil if no timer runs.
   public var deadline: Instant? {
     switch phase {
@@ -163,8 +166,20 @@ public struct BootstrapMachine: Sendable {
     self.view = view
     defer { answerPostponed() }
     if !view.isPristine { return stop() }
+    rememberCluster()
     eligibleSince = bootstrapStatus == .ready ? (eligibleSince ?? now) : nil
     proposeIfDue(at: now, random: &random)
+  }
+
+  /// Stores the first cluster that gossip shows or reports. The promised one is no news, because a member may announce
+  /// it before this server has heard the decision.
+  private mutating func rememberCluster() {
+    guard phase != .done, record.metCluster.isEmpty,
+      let peer = view.peers.first(where: { !$0.knownCluster.isEmpty && $0.knownCluster != record.promise?.cluster })
+    else { return }
+    record.metCluster = peer.knownCluster
+    writesOutstanding += 1
+    directives.append(.persist(record))
   }
 
   /// Proposes, resends, aborts or asks for the outcome, as the phase requires. Does nothing before `deadline`.

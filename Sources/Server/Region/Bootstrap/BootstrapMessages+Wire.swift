@@ -56,6 +56,7 @@ extension BootstrapRecord: WireValue {
     var counter: UInt64 = 0
     /// Nil without a promise.
     var ballot: UInt64?
+    var metCluster: String = ""
     var promise = Promise(ballot: Ballot(counter: 0, proposer: ""), servers: [], isDecided: false)
 
     mutating func declare(_ field: inout Fields) {
@@ -65,6 +66,7 @@ extension BootstrapRecord: WireValue {
       field("BallotProposer", &promise.ballot.proposer, .sparse)
       field("Cluster", &promise.cluster, .sparse)
       field("Decided", &promise.isDecided, .sparse)
+      field("MetCluster", &metCluster, .sparse)
       field("Servers", &promise.servers, .sparse)
     }
   }
@@ -76,11 +78,12 @@ extension BootstrapRecord: WireValue {
     self.init()
     stored.promise.ballot.counter = stored.ballot ?? 0
     counter = stored.counter
+    metCluster = stored.metCluster
     promise = stored.ballot == nil ? nil : stored.promise
   }
 
   public func pack(into out: inout [UInt8]) {
-    var stored = Stored(counter: counter, ballot: promise?.ballot.counter)
+    var stored = Stored(counter: counter, ballot: promise?.ballot.counter, metCluster: metCluster)
     if let promise { stored.promise = promise }
     stored.pack(into: &out)
   }

@@ -37,6 +37,9 @@ public struct BootstrapRecord: Hashable, Sendable {
   public var counter: UInt64 = 0
   /// Nil if nothing is promised.
   public var promise: Promise?
+  /// The ID of a cluster that this server has met without becoming a member; empty if it has met none. Such a server
+  /// takes part in no first quorum unless an operator forces it.
+  public var metCluster: String = ""
 
   /// The one proposal that this server is bound to.
   public struct Promise: Hashable, Sendable {
@@ -73,6 +76,8 @@ public struct BootstrapView: Hashable, Sendable {
     public var supportsBootstrapRPC: Bool
     /// Whether the peer belongs, or may belong, to a cluster already.
     public var isEstablished = false
+    /// The ID of the cluster that the peer belongs to or has met; empty for none.
+    public var knownCluster: String = ""
 
     public init(
       server: BootstrapServer, name: String, expect: Int, isAlive: Bool, isVoter: Bool = true,
@@ -97,7 +102,7 @@ public struct BootstrapView: Hashable, Sendable {
   /// Whether this server has completed a state exchange that it began with a join address, or is itself the server that
   /// the others join. Until then it could be unaware of a whole other quorum.
   public var hasSynced: Bool
-  /// An operator has declared that no server runs at the unreachable addresses (`nomad server bootstrap`).
+  /// An operator has declared that no cluster runs out of sight (`nomad server bootstrap`).
   public var isForced = false
 
   public init(peers: [Peer], unreachedJoinAddresses: Int, isPristine: Bool, hasSynced: Bool = true) {

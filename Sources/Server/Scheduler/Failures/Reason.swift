@@ -7,6 +7,7 @@ enum Reason {
   static let tainted = "alloc not needed as node is tainted"
   static let reconnected = "alloc not needed due to disconnected client reconnect"
   static let unknown = "alloc is unknown since its node is disconnected"
+  static let kept: String = "alloc is kept since its node has returned"
   static let rescheduling = "created for delayed rescheduling"
   static let disconnectTimeout = "created for delayed disconnect timeout"
   static let placementContinued = "created to go on placing after other jobs"

@@ -93,6 +93,7 @@ struct AllocationClassifier {
       return isLost ? .lostWhileStopping : state(ofStopped: allocation)
     }
     switch allocation.clientStatus {
+    case .unknown where allocation.clientDescription == Reason.kept: break
     // An operator can stop an `unknown` allocation that is not replaced automatically, so the stop mark comes first.
     case .unknown: return state(ofMarked: allocation) ?? state(ofUnknown: allocation)
     case .complete: return job.type.runsToCompletion ? (runsCurrentVersion(allocation) ? .done : .gone) : .gone

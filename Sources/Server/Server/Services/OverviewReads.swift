@@ -175,8 +175,9 @@ extension RegionMachine {
     cluster.stuckNonvoters = cluster.servers.filter { server in
       nonvoters.contains(server.address) && server.status == "alive" && (server.isStalled || !server.isReachable)
     }.map(\.name)
+    cluster.areClientsSilent = areClientsSilent
     if cluster.state == .forming {
-      cluster.hasFormed = configuration.hasFormed
+      cluster.hasFormed = lacksClusterData
       cluster.cause = report.lacksOnlyServers && cluster.present < cluster.expected ? "" : report.obstacle
       cluster.remarks = report.remarks
       cluster.remedy = report.remedy

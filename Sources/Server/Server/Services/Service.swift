@@ -101,6 +101,9 @@ extension ServerMachine {
       { $0.operators.deadline($0.core) },
       { server, event, effects in server.operators.handle(event, &server.core, &effects) })
     visit(
+      { $0.reachability.deadline($0.core) },
+      { server, event, effects in server.reachability.handle(event, &server.core, &effects) })
+    visit(
       { $0.evaluations.deadline($0.core) },
       { server, event, effects in server.evaluations.handle(event, &server.core, &effects) })
     visit(

@@ -22,6 +22,8 @@ struct NodeLivenessTracker: Sendable {
     var next: NodeID
     /// The deadline that the timers are set to.
     var until: Instant
+    /// When the last heartbeat that the former leader has asked for is due.
+    var dueAt: Instant
     /// When to resume.
     var at: Instant
   }
@@ -35,6 +37,7 @@ struct NodeLivenessTracker: Sendable {
   }
 
   var timers: HeartbeatTimers
+  var census: HeartbeatCensus = .init()
   /// For each down node whose stored status time lies in the future, when this leader first noticed that.
   var misdatedSince: [NodeID: Instant] = [:]
   var pendingTimers: PendingTimers?
@@ -59,7 +62,7 @@ struct NodeLivenessTracker: Sendable {
 
   var deadline: Instant? {
     let expiry = timers.deadline.map { max($0, expiresAgainAt ?? $0) }
-    return earliest(earliest(expiry, pendingTimers?.at), collectAt)
+    return earliest(earliest(expiry, pendingTimers?.at), earliest(collectAt, census.deadline))
   }
 
   mutating func proposed(_ status: String, of id: NodeID, at index: UInt64, applied: UInt64) {
@@ -80,8 +83,14 @@ struct NodeLivenessTracker: Sendable {
     if !overdueNodes.isEmpty { overdueNodes[id] = nil }
   }
 
-  /// Stops tracking a node that is being deregistered.
+  /// Brings the timer of a node forward, if the node is still overdue.
+  mutating func hasten(_ id: NodeID, to now: Instant) {
+    if overdueNodes[id]?.isLookupPending == false { timers.arm(id, at: now) }
+  }
+
+  /// Stops tracking a node that is down or is being deregistered.
   mutating func forget(_ id: NodeID) {
+    census.forget(id)
     timers.disarm(id)
     clearOverdue(id)
   }

@@ -50,6 +50,10 @@ enum NodeReads {
   {
     let state = core.replica.state
     let id = try state.checkAllocationQuery(request.body)
+    guard state.unreplacedAllocations(on: id).isEmpty else {
+      // With this code the client asks again after its next heartbeat, by which the leader keeps those allocations.
+      throw RequestError.refused(RPCErrorCode.leaderNotReady.rawValue + " a node that is down, until its heartbeat")
+    }
     let address = state.node(id)?.httpAddress ?? ""
     // The epoch changes when the state is restored or the node's address changes. The client sends the last one it saw.
     let epoch = core.replica.epoch ^ UInt64(CRC32.checksum(Array(address.utf8).bytes))

@@ -7,8 +7,8 @@ import Wire
 import Workload
 
 /// Heartbeats, with two differences from Nomad that no client notices: a node is declared down only when no server has
-/// a live connection to it, and a new leader waits as long as a heartbeat can take, not five minutes
-/// (docs/internals/protocol/rpc.md).
+/// a live connection to it, and five minutes are granted when most nodes fall silent together (`HeartbeatCensus`), not
+/// after each election (docs/internals/protocol/rpc.md).
 extension NodeService {
   /// Extra time for a client whose connection is alive but that sends no heartbeat. The connection itself is watched: a
   /// client that hangs does not answer yamux's pings and loses it after 40 s at most.
@@ -24,11 +24,13 @@ extension NodeService {
   mutating func armAllAfterFailover(_ core: ServerCore) {
     let nodes = core.replica.state.nodeCount
     let configuration = core.configuration
-    let longest = Self.baseTTL(nodes: nodes, configuration) * 2 + configuration.heartbeatGrace + Self.retryMargin
+    let longestTTL = Self.baseTTL(nodes: nodes, configuration) * 2
+    let longest = longestTTL + configuration.heartbeatGrace + Self.retryMargin
     let wait = max(configuration.heartbeatFailoverTTL ?? longest, Self.waitForRestoredClients(core))
     livenessTracker.timers.reserve(nodes)
     livenessTracker.pendingTimers = NodeLivenessTracker.PendingTimers(
-      next: NodeID(high: 0, low: 0), until: core.now.instant + wait, at: core.now.instant)
+      next: NodeID(high: 0, low: 0), until: core.now.instant + wait,
+      dueAt: core.now.instant + min(longestTTL, wait / 2), at: core.now.instant)
     armNextTimerBatch(core)
   }
 
@@ -54,6 +56,7 @@ extension NodeService {
       node in
       guard node.status != Node.down, livenessTracker.timers.deadline(of: node.id) == nil else { return }
       livenessTracker.timers.arm(node.id, at: pendingTimers.until)
+      livenessTracker.census.expect(node.id, by: pendingTimers.dueAt, heardAt: .start)
     }
     guard let next else {
       livenessTracker.pendingTimers = nil
@@ -82,11 +85,14 @@ extension NodeService {
 
   private mutating func expireHeartbeat(_ id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
     let now = core.now.instant
-    guard let node = core.replica.state.node(id) else { return livenessTracker.clearOverdue(id) }
-    if core.replica.state.awaitsBanEvent(node) { return declareBanned(id, &core, &effects) }
-    guard node.status != Node.down else { return livenessTracker.clearOverdue(id) }
+    guard let node = core.replica.state.node(id) else { return livenessTracker.forget(id) }
+    if core.replica.state.awaitsBanEvent(node) {
+      livenessTracker.forget(id)
+      return declareBanned(id, &core, &effects)
+    }
+    guard node.status != Node.down else { return livenessTracker.forget(id) }
     let since = livenessTracker.overdueNodes[id]?.since ?? now
-    guard now - since < Self.connectedGrace else { return declareDown(id, &core, &effects) }
+    guard now - since < Self.connectedGrace else { return judgeSilence(of: id, &core, &effects) }
     if core.connection(of: id) != nil { return keepConnected(id, since: since, at: now) }
     guard core.connectionLookups.count < NodeLivenessTracker.overdueNodesMax else {
       return livenessTracker.timers.arm(id, at: now + .seconds(1))
@@ -94,7 +100,7 @@ extension NodeService {
     let hasStartedLookup = core.connectionLookup(id, for: .any, &effects) { server, connection, effects in
       server.nodes.heartbeatLookupFinished(id, isConnected: connection != nil, &server.core, &effects)
     }
-    guard hasStartedLookup else { return declareDown(id, &core, &effects) }
+    guard hasStartedLookup else { return judgeSilence(of: id, &core, &effects) }
     livenessTracker.overdueNodes[id] = NodeLivenessTracker.OverdueNode(since: since, isLookupPending: true)
   }
 
@@ -112,12 +118,60 @@ extension NodeService {
     if isConnected {
       keepConnected(id, since: overdueNode.since, at: core.now.instant)
     } else {
-      declareDown(id, &core, &effects)
+      judgeSilence(of: id, &core, &effects)
     }
   }
 
+  /// Declares an overdue node down, unless its silence may be the fault of the servers.
+  private mutating func judgeSilence(of id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard !core.hasPlantedBug(.leaderNeverDoubts) else { return declareDown(id, &core, &effects) }
+    let now = core.now.instant
+    let wasDoubting = livenessTracker.census.isDoubting
+    livenessTracker.overdueNodes[id]?.isLookupPending = false
+    switch livenessTracker.census.verdict(on: id, grace: core.configuration.heartbeatGrace, at: now) {
+    case .down: declareDown(id, &core, &effects)
+    case .doubted(let end):
+      // Its time for finding another server is over by then.
+      livenessTracker.overdueNodes[id] = NodeLivenessTracker.OverdueNode(since: now)
+      livenessTracker.timers.arm(id, at: end)
+    case .unclear:
+      livenessTracker.overdueNodes[id] = livenessTracker.overdueNodes[id] ?? .init(since: now)
+      livenessTracker.timers.arm(id, at: now + HeartbeatCensus.countInterval)
+      pingWitness(for: id, &core, &effects)
+    }
+    reportDoubt(changedFrom: wasDoubting, &core, &effects)
+  }
+
+  /// In a small cluster the next heartbeat of another node may be seconds away, and a ping proves as much.
+  private mutating func pingWitness(for id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
+    // Nomad's clients would log an error for each ping.
+    guard let witness = livenessTracker.census.takeWitness(), core.replica.state.node(witness)?.runsNomadd == true
+    else { return }
+    _ = core.connectionLookup(witness, for: .answering, &effects) { server, connection, _ in
+      guard connection != nil, server.core.region.isEstablished else { return }
+      let now = server.core.now.instant
+      server.nodes.livenessTracker.census.recordAnswer(of: witness, at: now)
+      server.nodes.livenessTracker.hasten(id, to: now)
+    }
+  }
+
+  mutating func countSilentNodes(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard core.isDue(livenessTracker.census.deadline) else { return }
+    livenessTracker.census.count(grace: core.configuration.heartbeatGrace, at: core.now.instant)
+    reportDoubt(changedFrom: true, &core, &effects)
+  }
+
+  private func reportDoubt(changedFrom wasDoubting: Bool, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard livenessTracker.census.isDoubting != wasDoubting else { return }
+    core.region.announce(areClientsSilent: !wasDoubting, effects: &effects)
+    guard !wasDoubting else { return }
+    effects.log.log(
+      .error, "nomad.heartbeat", "most nodes have fallen silent together; they count as down only after five minutes",
+      ["remedy": "check that they can reach the servers' RPC port"])
+  }
+
   mutating func declareDown(_ id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
-    livenessTracker.clearOverdue(id)
+    livenessTracker.forget(id)
     let wall = core.now.wall
     let mayReturn = core.replica.state.allocations(on: id).contains { $0.isWithinLostAfter(at: wall) }
     if mayReturn {
@@ -167,7 +221,7 @@ extension NodeService {
 
   /// Proposes to forget nodes that are down.
   mutating func deregister(_ due: [NodeID], _ core: inout ServerCore, _ effects: inout Effects) {
-    for id in due { livenessTracker.timers.disarm(id) }
+    for id in due { livenessTracker.forget(id) }
     core.proposeInternal(
       StateMessage.nodeBatchDeregister(nodeIDs: due, write: core.leaderWriteOptions),
       &effects)

@@ -219,6 +219,7 @@ struct NodeService: Service {
     _ effects: inout Effects
   ) {
     if let data = change.data {
+      keepAllocations(returningWith: change, &core, &effects)
       let before = core.region.raft.lastLogIndex
       core.propose(data, .node(answer), caller, &effects)
       let index = core.region.raft.lastLogIndex
@@ -290,6 +291,7 @@ struct NodeService: Service {
     let timeout = core.replica.state.isBanned(id) ? .zero : ttl + core.configuration.heartbeatGrace
     livenessTracker.timers.arm(id, at: core.now.instant + timeout)
     livenessTracker.clearOverdue(id)
+    livenessTracker.census.expect(id, by: core.now.instant + ttl, heardAt: core.now.instant)
     return ttl
   }
 
@@ -305,6 +307,7 @@ struct NodeService: Service {
   mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     livenessTracker = NodeLivenessTracker(
       growing: core.hasPlantedBug(.heartbeatTimersGrow), collectAt: core.now.instant)
+    core.region.announce(areClientsSilent: false, effects: &effects)
     clones.takeover = (core.now.instant, core.region.raft.lastLogIndex.value)
     armAllAfterFailover(core)
     expireBannedNodes(&core, &effects)
@@ -318,6 +321,7 @@ struct NodeService: Service {
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
     armNextTimerBatch(core)
+    countSilentNodes(&core, &effects)
     expireHeartbeats(&core, &effects)
     if let due = livenessTracker.collectAt, due <= core.now.instant {
       identityIssuedAt = [:]

@@ -39,6 +39,7 @@ struct PlanningService: Service {
   private var isRestoreDue = false
 
   private var nodes = FleetCache()
+  private var returning: ReturningNodes = .init()
   /// The system jobs that are not stopped, which a change of any node may concern.
   private var systemJobs: Set<JobKey> = []
   var nodeChanges: [AppliedNodeChange] = []
@@ -201,6 +202,9 @@ struct PlanningService: Service {
     guard let node = nodes.refresh(id, core.replica.state, &drainer) else {
       return evaluations(of: Set(allocations.map(\.jobKey)), core, &random)
     }
+    if old?.status == .down, node.status != .down {
+      returning.recordReturn(of: id, in: core.replica.state, at: core.now.instant)
+    }
     if node.drain != old?.drain { drainer.drainChanged() }
     if node.isSchedulable, old != node { broker.unblock() }
     let hasStatusChanged = old?.status != node.status || (old?.isSchedulable == false && node.isSchedulable)
@@ -239,7 +243,8 @@ struct PlanningService: Service {
   mutating func step(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.region.isEstablished, core.region.raft.role == .leader else { return }
     adjustForClockJump(core)
-    guard !core.leavesSchedulingToNomad, !core.keyringRequests.awaitsKey else {
+    let isPaused = returning.pausesPlanning(at: core.now.instant)
+    guard !core.leavesSchedulingToNomad, !core.keyringRequests.awaitsKey, !isPaused else {
       nextStepAt = core.now.instant + .seconds(1)
       return
     }
