@@ -5,7 +5,7 @@ import Workload
 
 /// What the promise demands, and where it ends.
 extension AccidentScenario {
-  private var running: [VirtualAgent] { servers.filter(\.isRunning) }
+  var running: [VirtualAgent] { servers.filter(\.isRunning) }
 
   /// The leader that all running servers of the cluster know.
   var leader: VirtualAgent? {
@@ -130,6 +130,7 @@ extension AccidentScenario {
 
   /// Checks every second what must always hold, and starts the servers that have exited, as systemd does.
   func supervise() {
+    clusterID = clusterID ?? running.lazy.compactMap { $0.server?.region.raft.cluster }.first
     if let harm { return simulation.checker.violation(harm) }
     for server in servers where server.fatal != nil { simulation.start(server) }
     simulation.after(.seconds(1)) { [weak self] in self?.supervise() }
@@ -144,7 +145,7 @@ extension AccidentScenario {
       if server.hasRaftState || isListed { return "\(server.plan.name) has exited: \(fatal)" }
     }
     let views = running.compactMap { $0.server?.region.raft }
-    if Set(views.compactMap(\.cluster)).count > 1 { return "there are two first quorums" }
+    if views.contains(where: { $0.cluster ?? clusterID != clusterID }) { return "there is a second cluster" }
     for raft in views where raft.role == .leader {
       if !voters.allSatisfy({ raft.configuration.server(id: $0)?.isVoter == true }) {
         return "a voter was removed: \(raft.configuration.servers)"

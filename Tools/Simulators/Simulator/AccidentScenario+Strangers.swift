@@ -12,6 +12,7 @@ extension AccidentScenario {
   func formWithSecret() throws -> Bool {
     let commands = SetUpCommands(simulation)
     let (secret, wrong): (ClusterSecret, ClusterSecret) = (drawSecret(), drawSecret())
+    self.secret = secret
     let mistaken: VirtualAgent? =
       servers.count > 1 && happens("a wrong secret", 0.4) ? simulation.draw(from: servers) : nil
     let spread: Interval = simulation.draw(from: [.zero, .seconds(4), .seconds(20)])

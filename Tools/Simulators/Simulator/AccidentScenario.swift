@@ -1,4 +1,5 @@
 import Base
+import Joining
 import Raft
 import Region
 import Server
@@ -10,7 +11,7 @@ import Workload
 ///
 /// If a majority runs and a chain of addresses links the servers, they must have a leader, be members, and be listed
 /// by every client within `recoveryTime`. The operator joins by hand only what no chain links. All the while no voter
-/// may be removed, no member may exit, and no two clusters may mix.
+/// may be removed, no member may exit, and no two clusters may mix. Half of the runs end with nobody in attendance.
 public final class AccidentScenario: Scenario {
   public let simulation: Simulation
   public internal(set) var configuration: String
@@ -35,6 +36,12 @@ public final class AccidentScenario: Scenario {
   var formerHolders: [IPAddress: VirtualAgent] = [:]
   /// The IDs that must stay voters.
   var voters: Set<String> = []
+  /// The ID of the first cluster that the servers have had.
+  var clusterID: String?
+  /// What the user data of a new server holds, if `usesSecret`.
+  var secret: ClusterSecret?
+  /// Whether the run ends with `leaveAlone`.
+  private let isLeftAlone: Bool
   private var hostCount = 30
 
   /// What each server has in `retry_join` or `start_join`.
@@ -71,6 +78,8 @@ public final class AccidentScenario: Scenario {
     var outsiders = RandomSource(seed: ~seed)
     usesSecret = outsiders.chance(0.6) && isSecure && plantedBug == nil
     hasPassersBy = plantedBug.map { $0 == .strangersAreAdmitted } ?? outsiders.chance(0.5)
+    let needsNobody: [PlantedBug] = [.leaderNeverDoubts, .metClusterIsForgotten, .healthyWithoutVote]
+    isLeftAlone = plantedBug.map(needsNobody.contains) ?? outsiders.chance(0.5)
     list = simulation.draw(from: JoinList.allCases)
     let retryMax = JoinLimit.retryMax(interval: simulation.draw(from: [.seconds(2), .seconds(15)]))
     // With `start_join`, some server has to be in its own list, or each exits before the next has started.
@@ -93,7 +102,9 @@ public final class AccidentScenario: Scenario {
       guard simulation.random.chance(0.15) ? replaceServer() : disturb() else { return }
     }
     for server in servers { simulation.start(server) }
-    if demandRecovery("all servers are back"), !isSecure, happens("rebuilt", 0.3) { rebuild() }
+    guard demandRecovery("all servers are back") else { return }
+    guard !isLeftAlone else { return leaveAlone() }
+    if !isSecure, happens("rebuilt", plantedBug == .idleClientStays ? 1 : 0.3) { rebuild() }
   }
 
   func happens(_ what: String, _ chance: Double) -> Bool {
@@ -154,7 +165,7 @@ public final class AccidentScenario: Scenario {
     publish(servers)
   }
 
-  private var adjustment: @Sendable (inout ServerConfiguration) -> Void {
+  var adjustment: @Sendable (inout ServerConfiguration) -> Void {
     { [limit, plantedBug] server in
       server.region.testOverrides.plantedBug = plantedBug
       switch limit {
