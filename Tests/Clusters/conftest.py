@@ -29,7 +29,7 @@ OPTIONS = {
     "seed": dict(type=int, default=1, help="for torture, damage and drill"),
     "rounds": dict(nargs="+", metavar="NUMBER", help="for torture and compare"),
     "minutes": dict(type=int, default=120, help="for soak"),
-    "size": dict(action="append", default=[], metavar="NAME=VALUE", help="for load, as in clients=1000"),
+    "size": dict(action="append", default=[], metavar="NAME=VALUE", help="for load and unattended, as in clients=10"),
     "corpus": dict(type=os.path.abspath, default=CORPUS, help="the directory with recordings of Nomad"),
     "output": dict(type=os.path.abspath, help="a directory for what page, compare and load keep"),
     "details": dict(action="store_true", help="let authorisation list every cell that is not equal"),
