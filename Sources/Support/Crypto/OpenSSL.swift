@@ -18,16 +18,13 @@ enum OpenSSL {
     return unsafe CryptoError("\(what) (\(String(cString: reason)))")
   }
 
-  /// Runs an `i2d` function. They return the length when they are given no buffer.
+  /// Runs an `i2d` function. They allocate the buffer if they are given a pointer to nil.
   static func encode(_ write: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> Int32) -> [UInt8]? {
-    let count = write(nil)
-    guard count > 0 else { return nil }
-    var bytes = [UInt8](repeating: 0, count: Int(count))
-    let written = unsafe bytes.withUnsafeMutableBufferPointer { buffer in
-      var start = buffer.baseAddress
-      return unsafe write(&start)
-    }
-    return written == count ? bytes : nil
+    var start: UnsafeMutablePointer<UInt8>?
+    let count = unsafe write(&start)
+    defer { unsafe copenssl_free(start) }
+    guard count > 0, unsafe start != nil else { return nil }
+    return unsafe Array(UnsafeBufferPointer(start: start, count: Int(count)))
   }
 
   /// Runs a `d2i` function. The caller frees the result.

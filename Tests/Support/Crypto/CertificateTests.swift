@@ -22,6 +22,19 @@ import Testing
     WallTime(unixNanoseconds: Self.start.unixNanoseconds + seconds * 1_000_000_000)
   }
 
+  /// Only the last 16 decoded keys and certificates are remembered.
+  @Test func `keys and certificates stay distinct and usable after many others were decoded`() throws {
+    let keys = try (0..<20).map { _ in try PrivateKey.generate() }
+    let signatures = try keys.map { try PrivateKey(pem: $0.pem).sign([1]) }
+    let issued = try (0..<20).map { try issue(["host\($0)"]) }
+    for (position, key) in keys.enumerated() {
+      #expect(try PrivateKey(pem: key.pem) == key && key.publicKey.verifySignature([1], with: signatures[position]))
+      #expect(!key.publicKey.verifySignature([1], with: signatures[(position + 1) % 20]))
+      let read = try Certificate(pem: issued[position].pem)
+      #expect(read.dnsNames == ["host\(position)"] && read.isSigned(by: authority.certificate))
+    }
+  }
+
   @Test func `a certificate says what it was issued for`() throws {
     let certificate = try issue(["server.eu.west.nomad", "localhost"])
     #expect(certificate.dnsNames == ["server.eu.west.nomad", "localhost"])

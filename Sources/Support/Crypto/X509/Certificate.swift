@@ -23,6 +23,9 @@ public struct Certificate: Hashable, Sendable {
   /// The DNS name constraints of a CA; empty if it has none.
   public let permittedDomains: [String]
 
+  private static let texts: Decoded<[Certificate]> = .init()
+  private static let objects: Decoded<SharedObject> = .init()
+
   /// The DNS names and the common name, which give the holder's role and region.
   public var identity: PeerIdentity { PeerIdentity(names: dnsNames + (subject.commonName.map { [$0] } ?? [])) }
 
@@ -43,6 +46,10 @@ public struct Certificate: Hashable, Sendable {
 
   /// Every certificate in the text, in order. Throws if there is none, or one is damaged.
   public static func all(inPEM text: String) throws(CryptoError) -> [Certificate] {
+    try texts.value(of: text.utf8) { () throws(CryptoError) in try read(text) }
+  }
+
+  private static func read(_ text: String) throws(CryptoError) -> [Certificate] {
     let stream = unsafe OpenSSL.stream(of: text)
     defer { unsafe BIO_free(stream) }
     var all: [Certificate] = []
@@ -165,12 +172,13 @@ public struct Certificate: Hashable, Sendable {
 
   // MARK: Reading
 
-  /// The caller frees the result.
+  /// The caller frees the result, and must not change it.
   static func load(_ der: [UInt8]) throws(CryptoError) -> OpaquePointer {
-    guard let certificate = unsafe OpenSSL.decode(der, { unsafe d2i_X509(nil, $0, $1) }) else {
-      throw OpenSSL.failure("it is not a certificate")
+    let object: SharedObject = try objects.value(of: der) { () throws(CryptoError) in
+      let certificate = unsafe OpenSSL.decode(der) { unsafe d2i_X509(nil, $0, $1) }
+      return try unsafe SharedObject(certificate, isKey: false, failure: "it is not a certificate")
     }
-    return unsafe certificate
+    return unsafe object.retained()
   }
 
   /// Extracts only the names, which is much cheaper than parsing the whole certificate.

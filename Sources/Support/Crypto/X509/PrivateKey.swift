@@ -9,6 +9,9 @@ public struct PrivateKey: Hashable, Sendable {
   public let publicKey: PublicKey
   let isRSA: Bool
 
+  private static let texts: Decoded<PrivateKey> = .init()
+  private static let objects: Decoded<SharedObject> = .init()
+
   /// A new ECDSA key on P-256.
   public static func generate() throws(CryptoError) -> PrivateKey {
     guard let key = unsafe copenssl_generate_p256() else { throw OpenSSL.failure("no key can be generated") }
@@ -27,6 +30,10 @@ public struct PrivateKey: Hashable, Sendable {
 
   /// The first key in the text. Throws unless it is RSA or ECDSA, and has no passphrase.
   public init(pem: String) throws(CryptoError) {
+    self = try Self.texts.value(of: pem.utf8) { () throws(CryptoError) in try Self.read(pem) }
+  }
+
+  private static func read(_ pem: String) throws(CryptoError) -> PrivateKey {
     let stream = unsafe OpenSSL.stream(of: pem)
     defer { unsafe BIO_free(stream) }
     // Without a callback OpenSSL would ask for the passphrase on the terminal.
@@ -38,7 +45,7 @@ public struct PrivateKey: Hashable, Sendable {
     guard unsafe [EVP_PKEY_EC, EVP_PKEY_RSA].contains(EVP_PKEY_get_base_id(key)) else {
       throw CryptoError("its key is neither RSA nor ECDSA")
     }
-    try unsafe self.init(key)
+    return try unsafe PrivateKey(key)
   }
 
   private init(_ key: OpaquePointer) throws(CryptoError) {
@@ -49,6 +56,10 @@ public struct PrivateKey: Hashable, Sendable {
     isRSA = unsafe EVP_PKEY_get_base_id(key) == EVP_PKEY_RSA
     pem = unsafe OpenSSL.text { unsafe PEM_write_bio_PrivateKey_traditional($0, key, nil, nil, 0, nil, nil) }
     publicKey = try unsafe PublicKey(key)
+    _ = try Self.objects.value(of: der) { () throws(CryptoError) in
+      unsafe EVP_PKEY_up_ref(key)
+      return try unsafe SharedObject(key, isKey: true, failure: "the key is damaged")
+    }
   }
 
   /// Signs the SHA-256 of the message. `PublicKey.verifySignature` checks the result.
@@ -65,12 +76,13 @@ public struct PrivateKey: Hashable, Sendable {
     return Array(signature.prefix(count))
   }
 
-  /// The caller frees the result.
+  /// The caller frees the result, and must not change it.
   func load() throws(CryptoError) -> OpaquePointer {
-    guard let key = unsafe OpenSSL.decode(der, { unsafe d2i_AutoPrivateKey(nil, $0, $1) }) else {
-      throw OpenSSL.failure("the key is damaged")
+    let object: SharedObject = try Self.objects.value(of: der) { () throws(CryptoError) in
+      let key = unsafe OpenSSL.decode(der) { unsafe d2i_AutoPrivateKey(nil, $0, $1) }
+      return try unsafe SharedObject(key, isKey: true, failure: "the key is damaged")
     }
-    return unsafe key
+    return unsafe object.retained()
   }
 }
 

@@ -28,6 +28,14 @@ public struct PublicKey: Hashable, Sendable {
       && EVP_DigestVerify(context, signature, signature.count, message, message.count) == 1
   }
 
-  /// The caller frees the result.
-  func load() -> OpaquePointer? { unsafe OpenSSL.decode(der) { unsafe d2i_PUBKEY(nil, $0, $1) } }
+  private static let objects: Decoded<SharedObject> = .init()
+
+  /// The caller frees the result, and must not change it.
+  func load() -> OpaquePointer? {
+    let object: SharedObject? = try? Self.objects.value(of: der) { () throws(CryptoError) in
+      let key = unsafe OpenSSL.decode(der) { unsafe d2i_PUBKEY(nil, $0, $1) }
+      return try unsafe SharedObject(key, isKey: true, failure: "the key is damaged")
+    }
+    return unsafe object?.retained()
+  }
 }
