@@ -56,8 +56,6 @@ extension AgentConfiguration {
     client.rpc.tls = server.rpc.tls
     agent.https = tls.http ? .acceptHTTPS(verifiesClient: tls.verifiesHTTPSClient) : nil
     client.node.isTLSEnabled = tls.http
-    // Rebuild the configuration that `/v1/agent/self` shows.
-    agent.description = answer
   }
 
   private mutating func checkTLS(_ settings: inout Settings) throws(ConfigurationError) {

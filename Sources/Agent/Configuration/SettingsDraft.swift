@@ -3,8 +3,14 @@ import Flags
 
 /// Settings that a command collects in order to write them as a configuration file.
 public struct SettingsDraft {
-  private var settings = Settings()
+  private var settings = Settings() { didSet { rendered = Rendered() } }
+  private var rendered: Rendered = .init()
   private static let place = ConfigurationLocation.option("nomadd")
+
+  /// Keeps `text` until the next change. It takes a walk over all settings, and a set-up asks for it at every step.
+  private final class Rendered {
+    var text: String?
+  }
 
   public init() {}
 
@@ -42,7 +48,11 @@ public struct SettingsDraft {
   public func contains(_ path: String) -> Bool { settings[path] != nil }
 
   /// HCL, in the order of the table.
-  public var text: String { lines(of: .agent, below: "").map { $0 + "\n" }.joined() }
+  public var text: String {
+    let text: String = rendered.text ?? lines(of: .agent, below: "").map { $0 + "\n" }.joined()
+    rendered.text = text
+    return text
+  }
 
   private func lines(of block: SettingBlock, below prefix: String) -> [String] {
     func enclosed(_ name: String, _ lines: [String]) -> [String] {

@@ -32,7 +32,7 @@ extension AgentShell {
     network.tls = certificates?.context
     runner?.nodeCredentials = configuration.nodeCredentials
     agent.setSecurity(rpc: configuration.server.rpc.tls, https: configuration.agent.https, at: loop.moment)
-    agent.settings.description = configuration.agent.description
+    agent.settings.description = configuration.answer
     if endsPlainRPC { network.endPlainStreams(acceptedOn: .rpc) }
     if let certificates {
       if tls.rpc {

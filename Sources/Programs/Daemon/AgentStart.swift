@@ -147,6 +147,7 @@ struct AgentStart {
     try SetUpDirectory.requireSecureSettings(of: configuration)
     try ServerSecrets.checkAuthority(of: configuration)
     if configuration.isClient, configuration.server.isRehearsal { try RehearsalFence.raise() }
+    configuration.agent.description = configuration.answer
     let platform = configuration.platformAttributes()
     let membership = try StoredMembership(configuration, resolved, at: loop.moment)
     configuration.server.initialManagementSecret = membership.managementSecret

@@ -42,6 +42,8 @@ struct SetUp {
   private final class ConfigurationCache {
     /// Keyed by the texts of the two drafts and the `last` argument.
     var configurations: [[String]: AgentConfiguration] = [:]
+    /// The texts of the drafts that `checkedConfiguration` has last accepted.
+    var checked: [String] = []
   }
 
   /// A clock that shows an earlier year is wrong, since this program did not exist then.
@@ -149,6 +151,8 @@ struct SetUp {
   /// The configuration with the drafts. Throws if another file of the directory would override them.
   func checkedConfiguration() throws(StartFailure) -> AgentConfiguration {
     let result = try configuration()
+    let texts: [String] = [options.text, secureDraft.text]
+    guard texts != cache.checked else { return result }
     // Ignore `client.servers`, the only list that grows when a file is read twice.
     let overridden = try result.differences(from: configuration(last: true)).filter { $0 != "client.servers" }
     guard overridden.isEmpty else {
@@ -156,6 +160,7 @@ struct SetUp {
         sentence: "another file in \(directory.path) has another value for \(overridden.joined(separator: ", ")); "
           + "remove it there")
     }
+    cache.checked = texts
     return result
   }
 

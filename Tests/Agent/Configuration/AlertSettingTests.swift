@@ -8,7 +8,7 @@ import Testing
 
   @Test(arguments: [#"webhook = "https://hush.example/hush" authorization = "hush""#, #"command = ["a", "hush"]"#])
   func `the agent does not show its receiver`(keys: String) throws {
-    let text = JSONValue.object(try accepted("server { alerts { \(keys) } }", words).agent.description).text()
+    let text = JSONValue.object(try accepted("server { alerts { \(keys) } }", words).answer).text()
     #expect(!text.contains("hush") && text.contains("ResolveDelay"))
   }
 

@@ -9,7 +9,7 @@ import Testing
 /// What follows from the table of settings.
 @Suite struct SettingTableTests {
   private func answer(_ hcl: String) throws -> JSONValue {
-    .object(try accepted(hcl, ["--server", "--client", "--data-dir=/d"]).agent.description)
+    .object(try accepted(hcl, ["--server", "--client", "--data-dir=/d"]).answer)
   }
 
   @Test func `the agent shows the values in effect under Nomad's names`() throws {

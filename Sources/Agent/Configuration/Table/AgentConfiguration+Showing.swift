@@ -19,8 +19,9 @@ extension AgentConfiguration {
       .filter { ours, theirs in changedLists[ours.path] ?? (ours.value != theirs.value) }.map(\.0.path)
   }
 
-  /// `config` of `GET /v1/agent/self`, without `Version`: the values in effect under Nomad's names.
-  var answer: JSONObject {
+  /// `config` of `GET /v1/agent/self`, without `Version`: the values in effect under Nomad's names. Making it takes
+  /// most of the time that reading a configuration would, so only a running agent does.
+  package var answer: JSONObject {
     var object = answer(for: .agent, over: Self.unsupportedFeatureDefaults)
     // These are lists, because Nomad can have several Consul and Vault clusters.
     for name in ["Consuls", "Vaults"] { object[name] = object[name].map { [$0] } }
