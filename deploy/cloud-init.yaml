@@ -5,8 +5,11 @@
 #
 # The secret grants full access to the cluster. User data can be read by everybody who may inspect the machines in the
 # provider's console or API, and by every process on the host that reaches the metadata service. So run no tasks on
-# these servers while the secret is valid, give clients the one from `nomadd secret --client`, and end both with
-# `nomadd rotate-ca` once no more hosts need them.
+# these servers, and give clients the one from `nomadd secret --client`.
+#
+# To replace the secret, run `nomadd secret > new.secret` and `nomadd rotate-ca --secret-file new.secret` on a server.
+# Only then put the new one into this file, and the one derived from it into the clients' user data. Running hosts stay
+# in the cluster, and their replacements join as before.
 runcmd:
   - |
     set -e

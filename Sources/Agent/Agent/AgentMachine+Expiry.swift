@@ -16,6 +16,8 @@ struct ExpiryWatch: Sendable {
   var authority: Certificate?
   /// The time of the next check; nil if there is nothing to watch. Checks are periodic because the wall clock may jump.
   var nextCheckAt: Instant?
+  /// Whether the host has got a cluster's secret that only a restart would apply.
+  var hasUnusedSecret: Bool = false
   var announced: [Expiry] = []
   var attributes: [NodeAttribute] = []
   /// When unchanged warnings are next repeated in the log.
@@ -126,6 +128,7 @@ extension AgentMachine {
     }
     if server?.region.raft.hasFailedSnapshot == true { found.append(Expiry(.failingSnapshots, end: 0)) }
     if enrollment.duplicateWatch?.isOriginalRunning == true { found.append(Expiry(.runningOriginal, end: 0)) }
+    if enrollment.expiries.hasUnusedSecret { found.append(Expiry(.unusedSecret, end: 0)) }
     return found.compactMap { $0 }
   }
 }

@@ -2,6 +2,7 @@ import Base
 import Client
 import Crypto
 import Joining
+import Raft
 import Region
 import Server
 import Wire
@@ -12,6 +13,8 @@ public struct ClusterMembership: Sendable {
   var renewal: CertificateRenewal?
   /// On a sole server that has moved to another address: checks whether its old instance still runs.
   var duplicateWatch: DuplicateNodeWatch?
+  /// On a server that has guessed the private network: asks the leader for it.
+  public var networkInquiry: NetworkInquiry?
   /// Calls that ask the leader to record the use of a token, with the connections that wait for them.
   var pendingTokenUses: [LocalCallID: ConnectionID] = [:]
   var expiries = ExpiryWatch()
@@ -25,11 +28,14 @@ public struct ClusterMembership: Sendable {
   }
 
   var deadline: Instant? {
-    earliest(earliest(acceptor?.deadline, renewal?.deadline), earliest(duplicateWatch?.deadline, expiries.nextCheckAt))
+    earliest(of: [
+      acceptor?.deadline, renewal?.deadline, duplicateWatch?.deadline, networkInquiry?.deadline, expiries.nextCheckAt,
+    ])
   }
 
   func owns(_ id: ConnectionID) -> Bool {
     acceptor?.owns(id) == true || renewal?.owns(id) == true || duplicateWatch?.owns(id) == true
+      || networkInquiry?.owns(id) == true
   }
 }
 
@@ -44,6 +50,16 @@ extension AgentMachine {
   /// A valid management token, if this is a server that knows this secret to be none.
   public mutating func managementToken(replacing secret: String) -> String? {
     server?.inPlace { $0.managementToken(replacing: secret) }
+  }
+
+  /// Takes the result of comparing the host's secret with its state. A client enrols again with `token` if it must.
+  /// `needsRestart` says that the secret has come after the start, and would change this agent's identity.
+  public mutating func secretCompared(token: JoinToken?, needsRestart: Bool, at now: Moment) {
+    self.now = now
+    enrollment.renewal?.secretToken = token
+    guard enrollment.expiries.hasUnusedSecret != needsRestart else { return }
+    enrollment.expiries.hasUnusedSecret = needsRestart
+    checkExpiries()
   }
 
   /// Completes `.storeCertificate`. `failure` is the error if the certificate could not be stored and loaded.
@@ -85,16 +101,17 @@ extension AgentMachine {
     driveDialers { [now] dialer, effects in dialer.handleDisconnected(id, end, at: now.instant, effects: &effects) }
   }
 
-  /// Passes a connection event to certificate renewal and to the duplicate watch, which both dial. Each ignores
-  /// connections it does not own.
+  /// Passes a connection event to the state machines that dial. Each ignores connections it does not own.
   private mutating func driveDialers(_ step: (inout JoinDialer, inout Effects) -> Void) {
     enrollment.renewal?.drive(at: now, &effects, step)
     enrollment.duplicateWatch?.drive(at: now, &effects, step)
+    enrollment.networkInquiry?.drive(at: now, &effects, step)
   }
 
   mutating func handleJoinTimeout() {
     enrollment.acceptor?.handleTimeout(at: now.instant, effects: &effects)
     enrollment.renewal?.handleTimeout(servers: client?.status.servers ?? [], at: now, effects: &effects)
+    enrollment.networkInquiry?.handleTimeout(at: now, effects: &effects)
     if let acceptor = enrollment.acceptor {
       enrollment.duplicateWatch?.handleTimeout(beside: acceptor, at: now, effects: &effects)
     }
@@ -105,6 +122,11 @@ extension AgentMachine {
   /// none.
   mutating func drainJoining() -> Bool {
     if let update = enrollment.renewal?.takeUpdate() { events.append(.storeCertificate(update)) }
+    if enrollment.networkInquiry?.needsLeader == true { askForNetwork() }
+    if enrollment.acceptor?.hasWaitingClients == true {
+      let cluster = cluster
+      enrollment.acceptor?.handleChange(in: cluster, at: now, effects: &effects)
+    }
     guard let pendingEvents = enrollment.acceptor?.takeEvents(), !pendingEvents.isEmpty else { return false }
     for event in pendingEvents {
       switch event {
@@ -126,6 +148,17 @@ extension AgentMachine {
     return true
   }
 
+  private mutating func askForNetwork() {
+    guard let raft = server?.inPlace({ (role: $0.region.raft.role, leader: $0.region.raft.leader?.address) }) else {
+      return
+    }
+    if raft.role == .leader {
+      enrollment.networkInquiry?.lead()
+    } else if let leader = raft.leader.flatMap({ SocketAddress($0) }), let acceptor = enrollment.acceptor {
+      enrollment.networkInquiry?.ask(leader, beside: acceptor, at: now, effects: &effects)
+    }
+  }
+
   /// The leader's answer about the use of a token.
   mutating func handleTokenUseReply(for id: ConnectionID, _ result: Result<[UInt8], RPCErrorMessage>) {
     switch result {
@@ -143,6 +176,7 @@ extension AgentMachine {
 
   private var cluster: JoinAcceptor.Cluster {
     var cluster = server?.clusterForJoiners ?? JoinAcceptor.Cluster()
+    cluster.guessesNetwork = enrollment.networkInquiry?.isConfirmed == false
     // The local client can connect before this server's state is up to date, so it counts as present only once it has
     // registered.
     guard let node = client?.persisted.nodeID, let isRegistered = client?.status.isRegistered else { return cluster }

@@ -21,6 +21,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case renewalFailing = "renewal-failing"
     case tokenExpiring = "token-expiring"
     case rotationUnfinished = "rotation-unfinished"
+    case secretUnused = "secret-unused"
     case auditLogFailing = "audit-log-failing"
     case replicationFailing = "replication-failing"
     case snapshotsFailing = "snapshots-failing"

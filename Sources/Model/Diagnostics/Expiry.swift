@@ -27,10 +27,12 @@ public struct Expiry: Hashable, Sendable {
     case failingSnapshots = "snapshots"
     /// A cluster's only server has started from a copy of a disk, and the original runs too. There is no expiry time.
     case runningOriginal = "original"
+    /// The host has got a cluster's secret since its agent started. There is no expiry time.
+    case unusedSecret = "secret"
 
     /// Whether this is a credential with an expiry time, rather than a fault that lasts until it is fixed.
     public var hasExpiryTime: Bool {
-      ![.unfinishedRotation, .failingAuditLog, .failingReplication, .failingSnapshots, .runningOriginal].contains(self)
+      [.clusterAuthority, .providedAuthority, .failingRenewal, .providedCertificate, .replicationToken].contains(self)
     }
   }
 
@@ -86,6 +88,7 @@ public struct Expiry: Hashable, Sendable {
     case .unfinishedRotation: "The replacement of the CA is not finished."
     case .failingSnapshots: "Raft snapshots cannot be written."
     case .runningOriginal: "This server is a copy, and its original is running too."
+    case .unusedSecret: "The cluster's secret has come after the agent's start, and needs a restart."
     case .failingAuditLog: "The audit log cannot be written."
     case .failingReplication: "The ACLs of the authoritative region are not being replicated."
     }
@@ -105,6 +108,8 @@ public struct Expiry: Hashable, Sendable {
     case .runningOriginal:
       "To keep the original's state, run 'nomadd join' here with a server's token of the original. To keep this one's, "
         + "switch the original off, and run 'nomadd join' on its hosts. The file server/moved-from has its address."
+    case .unusedSecret:
+      "Give every host its secret, and restart all agents, the servers first. Tasks keep running meanwhile."
     case .failingAuditLog: "The agent's log says why, under 'cannot write the audit log'. It keeps trying."
     case .failingReplication:
       "Check that the authoritative region has a leader and is among 'nomad server members'. If its replication token "
@@ -120,6 +125,7 @@ public struct Expiry: Hashable, Sendable {
     case .replicationToken: "After that, this region gets no changes to policies, and refuses all global tokens."
     case .unfinishedRotation: "Until it finishes, certificates of the former CA are still accepted."
     case .failingSnapshots: "Nothing is lost, but the Raft log grows until the disk is full."
+    case .unusedSecret: "Until then, the secret protects nothing there."
     case .runningOriginal: "Each leads a separate cluster, and both run the same jobs."
     case .failingAuditLog:
       "Writes continue. Audit entries are buffered, and are lost if the buffer fills or the agent stops."
@@ -138,6 +144,7 @@ public struct Expiry: Hashable, Sendable {
     case .unfinishedRotation: .rotationUnfinished
     case .failingSnapshots: .snapshotsFailing
     case .runningOriginal: .originalRunning
+    case .unusedSecret: .secretUnused
     case .failingAuditLog: .auditLogFailing
     case .failingReplication: .replicationFailing
     }

@@ -42,6 +42,7 @@ extension AgentShell {
       }
       recordFreeSpace(found.allocationsDisk)
       keptToken.replaceIfInvalid(asking: &agent)
+      checkSecret()
       checkHost()
       reportLostAddresses()
       runner?.dns.checkFirewall(for: discovery?.machine.host.networks ?? [])

@@ -12,6 +12,7 @@ extension AgentShell {
   /// Reloads once for all signals and API requests received since the last reload.
   func reload() {
     let failure = reloadConfiguration()
+    compareSecret()
     findVolumePlugins()
     runner?.devices.fingerprint()
     let callers = reloadCallers

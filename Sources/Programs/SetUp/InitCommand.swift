@@ -57,6 +57,7 @@ final class InitCommand {
     // There is no cluster to replace a damaged CA, so it must not count as missing.
     if plan.usesStoredAuthority { _ = try secrets.authority() }
     setUp.backup = seed
+    if seed == nil { try setUp.keepPortsOfOpenCluster() }
     try setUp.choosePrivateNetwork()
     self.setUp = setUp
   }

@@ -20,8 +20,10 @@ extension Command {
 
       It first lists the hosts that will get the new CA, and asks. After a compromise, check the list: anyone with the \
       old CA's key can impersonate any host, but cannot present that host's key. Hosts that are not on the list \
-      are excluded until they run `nomadd join`. All join tokens are revoked, and so is a secret that has made the \
-      cluster.
+      are excluded until they run `nomadd join`. All join tokens are revoked, and so is the cluster's secret. To \
+      let new hosts still join unattended, give it a new one:
+        nomadd secret > new.secret
+        nomadd rotate-ca --secret-file new.secret
 
       If it is interrupted, run it again on the same server.
       """, dashes: "--",
@@ -30,6 +32,7 @@ extension Command {
       Option(
         "without", .strings, "<host>",
         "Exclude this host: its name, address, key or node ID, or the name of a whole region. Repeatable."),
+      Option("secret-file", .string, "<file>", "Derive the new CA from this secret, which then admits new hosts."),
       Option("yes", help: "Do not ask to confirm the list of hosts."),
       Option("dry-run", help: "Only print the list."),
       Option("prepare", help: "Stop when all hosts trust both CAs, so that there is time to hand out ca.pem."),
@@ -84,6 +87,12 @@ private struct RotateCommand {
   func run() throws {
     let stored = try planFile.read()
     var earlier = try unfinishedPlan(in: stored)
+    let change = SecretRetirement(
+      authority: current, directory: try SetUpDirectory(flags), configuration: configuration)
+    var wanted: ClusterAuthority? = try flags.ifGiven("secret-file", flags.string).map(authority(ofSecretIn:))
+    if let wanted, wanted.pin == current.pin, try earlier?.successor().key != wanted.authority.key {
+      return try finishPresentSecret(wanted, change)
+    }
     if earlier != nil { printProgress("==> Resuming the rotation that was started on this server.") }
     let before = earlier?.excluded ?? []
     let list = try runPreflight(excludedBefore: before)
@@ -94,16 +103,30 @@ private struct RotateCommand {
       earlier = nil
     }
     var shared: RotationPlan?
-    if try earlier?.hasSharedKey(current: current) == true {
+    let planned = try earlier.map { ClusterAuthority(try $0.successor(), region: configuration.region) }
+    if let planned, planned.isFromSecret, wanted?.pin ?? planned.pin == planned.pin {
+      guard try earlier?.hasSharedKey(current: current) != true || earlier?.hasServedHost(missingFrom: list) != true
+      else {
+        throw StartFailure(
+          sentence: "a host that is left out now may have got the CA of the interrupted run's secret; make another "
+            + "secret, and name it with --secret-file")
+      }
+      wanted = planned
+    } else if try earlier?.hasSharedKey(current: current) == true {
       printProgress(
         "==> The interrupted run's CA may have admitted hosts that are not on the list, so another CA is made.\n"
           + "    No copy of ca.pem has that one yet; --prepare leaves time to hand it out.")
       shared = earlier.take()
+    } else if wanted != nil {
+      earlier = nil
     }
     printProgress("==> These hosts get the new CA: servers receive its key, and clients receive a certificate.")
     printProgress(table(of: list.included))
     if !list.leftOut.isEmpty {
       printProgress("==> These hosts do not get the new CA, and will be excluded.\n" + table(of: list.leftOut))
+    }
+    if current.isFromSecret, wanted == nil {
+      printProgress("==> This ends the cluster's secret. Without --secret-file, new hosts then need join tokens.")
     }
     guard !flags.bool("dry-run") else { return }
     try confirm()
@@ -114,13 +137,11 @@ private struct RotateCommand {
     // `--prepare` distributes no key, so hosts that are merely unreachable need not be excluded yet.
     let absent = flags.bool("prepare") ? [] : list.exclusions
     let named = before + flags.strings("without") + list.excludedKeys
-    let endsSecret: Bool = current.isFromSecret && !flags.bool("prepare")
+    let endsSecret: Bool = current.isFromSecret && current.pin != wanted?.pin && !flags.bool("prepare")
     var gossipFailure: StartFailure?
     if endsSecret {
-      let retirement = SecretRetirement(
-        authority: current, directory: try SetUpDirectory(flags), configuration: configuration)
-      for region in Set(list.included.map(\.region)).sorted() { try retirement.replaceFirstToken(of: region) }
-      gossipFailure = try retirement.replaceFirstGossipKey()
+      try change.replaceFirstToken(in: Set(list.included.map(\.region)))
+      if wanted == nil { gossipFailure = try change.replaceFirstGossipKey() }
     }
     var authority = current
     if let shared, !flags.bool("prepare") {
@@ -130,7 +151,7 @@ private struct RotateCommand {
       authority = ClusterAuthority(try shared.successor(), region: configuration.region)
       printProgress("==> Replacing the interrupted run's CA.")
     }
-    let plan = try earlier ?? RotationPlan(after: authority, at: Loop.wallNow())
+    let plan = try earlier ?? RotationPlan(after: authority, to: wanted, at: Loop.wallNow())
     guard let outcome = try carryOut(plan, from: authority, for: list, named: named, absent: absent) else {
       return printProgress(
         "==> \(configuration.tls.caFile) now holds both CAs. Give it to the people and programs that have a copy, and "
@@ -139,11 +160,44 @@ private struct RotateCommand {
     try planFile.remove()
     report(outcome)
     if let gossipFailure { throw gossipFailure }
+    if let wanted { return try finishSecret(wanted, change) }
     guard endsSecret else { return }
     printProgress(
       "==> The cluster's secret has no power any more, so remove it from the hosts and their user data.\n"
         + "    The management token and the gossip key that followed from it are replaced; `nomadd env` prints\n"
         + "    the new token. From now on, add hosts with `nomadd join-token` here and `nomadd join` there.")
+  }
+
+  // MARK: A new secret
+
+  private func authority(ofSecretIn path: String) throws -> ClusterAuthority {
+    let file = try SecretFile(path)
+    try file.checkAccess()
+    guard let authority = try file.read().authority(region: configuration.region, at: Loop.wallNow()) else {
+      throw StartFailure(sentence: "\(file.path) holds a client's secret; `nomadd secret` prints one for a cluster")
+    }
+    guard try !ServerSecrets(configuration).hasEnded(authority.authority.certificate) else {
+      throw StartFailure(sentence: "an earlier rotation has ended the secret in \(file.path); make a new one")
+    }
+    return authority
+  }
+
+  /// With the secret that the cluster has already, only the last step of an earlier run can be missing.
+  private func finishPresentSecret(_ present: ClusterAuthority, _ change: SecretRetirement) throws {
+    guard !current.isRotating, try ServerSecrets(configuration).gossipKeys != [present.firstGossipKey()] else {
+      let other: String = current.isRotating ? ", or finish its rotation on the server where that was begun" : ""
+      throw StartFailure(sentence: "the cluster has this secret already; make a new one with `nomadd secret`" + other)
+    }
+    printProgress("==> The cluster has this secret already, so the CA stays. Only its gossip key is missing.")
+    if !flags.bool("dry-run"), !flags.bool("prepare") { try finishSecret(present, change) }
+  }
+
+  private func finishSecret(_ next: ClusterAuthority, _ change: SecretRetirement) throws {
+    try change.useGossipKey(of: next)
+    printProgress(
+      "==> The new secret admits hosts now, and a former one has no power any more. Put it into the user data of new\n"
+        + "    servers, and give new clients the one from `nomadd secret --client --secret-file FILE`. `nomadd env`\n"
+        + "    prints the management token.")
   }
 
   // MARK: Steps

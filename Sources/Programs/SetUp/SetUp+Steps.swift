@@ -29,6 +29,10 @@ extension SetUp {
     case .setServerAside(let reason): try setAside(secrets(), because: reason)
     case .setNodeAside(let reason): try setNodeAside(because: reason)
     case .removeKey: try removeIfPresent(directory.key)
+    case .forgetServerID:
+      // The mark goes first, because a start would take the ID from it.
+      try removeIfPresent(ServerStorage.highWaterMarkPath(in: secrets().directory))
+      try removeIfPresent(secrets().identityFile.path)
     case .removeHighWaterMark: try removeIfPresent(ServerStorage.highWaterMarkPath(in: secrets().directory))
     case .countTokenUses:
       // The options come first: once the other files exist, a repeated command assumes that the options are final.

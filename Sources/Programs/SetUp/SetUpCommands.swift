@@ -160,7 +160,9 @@ private func printToken(_ flags: Flags) throws {
   }
   let isForGroup = flags.bool("group")
   guard !isForGroup || (role == .client && !flags.isGiven("uses")) else {
-    throw FlagError.misuse("--group is only for clients, and excludes --uses")
+    throw FlagError.misuse(
+      "--group is only for clients, and excludes --uses; a group of servers needs a secret, which `nomadd rotate-ca "
+        + "--secret-file` installs")
   }
   let (given, files, authority) = try readAuthority(flags)
   try authority.requireValid(at: Loop.wallNow(), in: files.authorityFile.path)

@@ -29,6 +29,10 @@ public struct CertificateRenewal: Sendable {
   /// The attribute of a node whose agent renews its certificate, and answers `Client.CheckCertificate`.
   public static let attribute = "nomadd.ca_rotation"
 
+  /// The token of a client's secret. It serves once the certificate has been expired for too long to be renewed. The
+  /// key stays, so that a banned host stays out.
+  public var secretToken: JoinToken?
+
   private var signer: Signer
   private let key: PrivateKey
   private var certificate: Certificate
@@ -94,7 +98,7 @@ public struct CertificateRenewal: Sendable {
     case .servers(let trusted, _, _):
       guard isDue(at: now.wall) || (isRotating && checksRotationAt <= now.instant && !servers.isEmpty) else { return }
       checksRotationAt = now.instant + Self.rotationCheckInterval
-      requestCertificate(servers, with: .certificate(certificate, trusting: trusted), now, &effects)
+      requestCertificate(servers, with: credential(trusting: trusted, at: now.wall), now, &effects)
     }
   }
 
@@ -186,6 +190,15 @@ public struct CertificateRenewal: Sendable {
     case .servers(let trusted, _, _):
       return trusted.contains { $0.subject == certificate.issuer && !$0.isCurrent(at: now) }
     }
+  }
+
+  private func credential(trusting trusted: [Certificate], at now: WallTime) -> JoinDialer.Credential {
+    let grace: Interval = ClusterAuthority.renewalGracePeriod - ClusterAuthority.clockTolerance
+    // A secret that a rotation has ended must not bring its CA back.
+    guard now.unixSeconds - certificate.notAfter > Int64(grace.seconds), let secretToken,
+      trusted.contains(where: { $0.pin == secretToken.pin })
+    else { return .certificate(certificate, trusting: trusted) }
+    return .token(secretToken)
   }
 
   private mutating func requestCertificate(

@@ -36,7 +36,7 @@ extension ClusterAuthority {
   public var isRotating: Bool { trusted.count > 1 }
 
   /// The fingerprint of the signing CA's key.
-  var pin: [UInt8] { authority.certificate.pin }
+  public var pin: [UInt8] { authority.certificate.pin }
 
   /// The fingerprint of the key of the CA that was added last.
   var newestPin: [UInt8] { trusted.last?.pin ?? pin }

@@ -38,14 +38,22 @@ public struct ClusterAuthority: Hashable, Sendable {
   }
 
   /// The secret of the first management token, a UUID. Since all servers know it from the start, there is no moment at
-  /// which an unauthenticated caller could bootstrap the ACLs.
-  public func managementSecret() throws(CryptoError) -> String { try secret(for: "management token") }
+  /// which an unauthenticated caller could bootstrap the ACLs. A cluster's secret gives all regions the same one.
+  public func managementSecret() throws(CryptoError) -> String {
+    try secret(for: "management token", in: isFromSecret ? "global" : region)
+  }
+
+  /// Every secret that the first management token of a region can have. Stored states have tokens from the time when a
+  /// cluster's secret gave each region its own.
+  public func possibleManagementSecrets(in region: String) throws(CryptoError) -> [String] {
+    try [managementSecret(), secret(for: "management token", in: region)].distinct
+  }
 
   /// The one-time token that the first leader creates for the first management token, so that `init` can print a link
   /// to the web UI before there is a leader.
-  public func signInSecret() throws(CryptoError) -> String { try secret(for: "first sign-in") }
+  public func signInSecret() throws(CryptoError) -> String { try secret(for: "first sign-in", in: region) }
 
-  private func secret(for purpose: String) throws(CryptoError) -> String {
+  private func secret(for purpose: String, in region: String) throws(CryptoError) -> String {
     let bytes = try key(for: purpose, in: region)
     return RecordID<Self>(high: bytes.bytes.uint64(at: 0), low: bytes.bytes.uint64(at: 8)).description
   }

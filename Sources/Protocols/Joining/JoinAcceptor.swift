@@ -54,8 +54,13 @@ public struct JoinAcceptor: Sendable {
     public var isPresent: (AgentIdentity) -> Bool = { _ in false }
     /// Whether a server of any region has this address, whether or not that server is up.
     public var isServerHost: (IPAddress) -> Bool = { _ in false }
+    /// Whether `details` may name another private network than the region has; see `NetworkInquiry`.
+    public var guessesNetwork: Bool = false
 
     public init() {}
+
+    /// Whether this server knows the region's bans and its private network.
+    var admitsClients: Bool { !guessesNetwork && isBanned("") != nil }
 
     /// The answer about an agent that is not present. Another host may have taken the last subnet since its admission.
     func absence(of agent: AgentIdentity) -> String {
@@ -66,8 +71,10 @@ public struct JoinAcceptor: Sendable {
 
   struct Connection {
     enum State {
-      /// The request is arriving. Next: `recording` or `awaitingOrder`.
+      /// The request is arriving. Next: `awaitingLeader`, `recording` or `awaitingOrder`.
       case reading(JoinFrame)
+      /// A client with a secret waits until this server can admit it, or else gets this reply. Next: `recording`.
+      case awaitingLeader(JoinRequest, otherwise: JoinReply)
       /// The use of the token is being recorded; the response follows.
       case recording(JoinToken.Terms, PublicKey, TokenUse)
       /// The peer holds the key of the CA with this fingerprint. Next: `adopting` or `reporting`.
@@ -92,6 +99,8 @@ public struct JoinAcceptor: Sendable {
   public static let requestTimeout = Interval.seconds(5)
   /// The timeout for recording a token's use. It exceeds the five seconds for which a call waits for a leader.
   static let recordingTimeout = Interval.seconds(8)
+  /// How long a client with a secret waits here for a leader. It is short, because another server may have one.
+  static let leaderTimeout: Interval = .seconds(1)
   private static let invalidToken =
     "the token is not valid: it was changed, made in another region or for another server, or made before `nomadd "
     + "rotate-ca`; copy it again, or get a new one"
@@ -108,6 +117,8 @@ public struct JoinAcceptor: Sendable {
   var connections: [ConnectionID: Connection] = [:]
   private var connectionsByAddress = PerAddressCounter()
   var events: [Event] = []
+  /// The connections that have entered `awaitingLeader`, oldest first.
+  private var waiting: [ConnectionID] = []
 
   /// `founderUses` are the token uses stored by the cluster's first server, and nil on all other servers. `boundUses`
   /// are the uses stored by any other server, of tokens that are bound to it.
@@ -119,6 +130,9 @@ public struct JoinAcceptor: Sendable {
 
   /// Whether the events of this connection must be passed to this machine.
   public func owns(_ id: ConnectionID) -> Bool { connections[id] != nil }
+
+  /// Whether `handleChange` must be called when the server's state may have changed.
+  public var hasWaitingClients: Bool { !waiting.isEmpty }
 
   /// When `handleTimeout` must be called next.
   public var deadline: Instant? { connections.isEmpty ? nil : connections.values.map(\.deadline).min() }
@@ -197,12 +211,27 @@ public struct JoinAcceptor: Sendable {
     }
   }
 
+  /// Goes on with the clients that wait for a leader, if this server can admit them now.
+  public mutating func handleChange(in cluster: Cluster, at now: Moment, effects: inout Effects) {
+    guard cluster.admitsClients else { return }
+    for id in exchange(&waiting, with: []) {
+      guard let connection = connections[id], case .awaitingLeader(let request, _) = connection.state else { continue }
+      do throws(JoinFailure) { try admit(request, on: id, connection, in: cluster, at: now, &effects) } catch {
+        refuse(id, error.description, at: now.instant, &effects)
+      }
+    }
+  }
+
   /// Forgets the connection; an unknown one is ignored.
   public mutating func handleDisconnected(_ id: ConnectionID) { forget(id) }
 
   /// Aborts the connections whose deadline has passed.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     for id in connections.filter({ $0.value.deadline <= now }).keys.sorted() {
+      if case .awaitingLeader(_, let reply) = connections[id]?.state {
+        finish(id, reply, &effects)
+        continue
+      }
       forget(id)
       effects.outbox.abort(id)
     }
@@ -232,6 +261,13 @@ public struct JoinAcceptor: Sendable {
     let key: PublicKey
     do throws(CryptoError) { key = try CertificateRequest(der: request.request).publicKey } catch {
       throw JoinFailure("the request for a certificate is not valid: \(error)")
+    }
+    // Such a client may start with its servers. Waiting here spares it the pause before a retry.
+    if terms == .ofClientSecret, !cluster.admitsClients {
+      let reply: JoinReply = Self.temporaryRefusal("the server has no leader yet", in: cluster)
+      connections[id]?.state = .awaitingLeader(request, otherwise: reply)
+      connections[id]?.deadline = now.instant + Self.leaderTimeout
+      return waiting.append(id)
     }
     guard cluster.details() != nil else {
       return refuseTemporarily(id, "this server has not received the cluster's state yet", in: cluster, &effects)
@@ -380,9 +416,13 @@ public struct JoinAcceptor: Sendable {
   private mutating func refuseTemporarily(
     _ id: ConnectionID, _ sentence: String, in cluster: Cluster, _ effects: inout Effects
   ) {
+    finish(id, Self.temporaryRefusal(sentence, in: cluster), &effects)
+  }
+
+  private static func temporaryRefusal(_ sentence: String, in cluster: Cluster) -> JoinReply {
     // The first address is this server's own.
-    let others = cluster.rpcAddresses.dropFirst().prefix(Self.serversMax).map(\.description)
-    finish(id, JoinReply(refusal: sentence, isTemporary: true, others: others), &effects)
+    let others = cluster.rpcAddresses.dropFirst().prefix(serversMax).map(\.description)
+    return JoinReply(refusal: sentence, isTemporary: true, others: others)
   }
 
   mutating func finish(_ id: ConnectionID, _ reply: some Record, _ effects: inout Effects) {
@@ -393,6 +433,7 @@ public struct JoinAcceptor: Sendable {
 
   private mutating func forget(_ id: ConnectionID) {
     if let connection = connections.removeValue(forKey: id) { connectionsByAddress.add(-1, to: connection.from.host) }
+    waiting.removeAll { $0 == id }
   }
 
   private static func usedUp(_ terms: JoinToken.Terms) -> String {

@@ -166,7 +166,8 @@ extension JoinOutcome {
       switch JoinRefusalCode(text) {
       case .encryptionMismatch:
         "\(address): \(text); it has another secret than this server, or only one of them has any. Give all servers "
-          + "the same cluster.secret, or the same encrypt key (a stored serf.keyring overrides the setting)"
+          + "the same cluster.secret, or the same encrypt key (a stored serf.keyring overrides the setting). If "
+          + "`nomadd rotate-ca` has ended this server's secret, give it the new one, or use `nomadd join` with a token"
       case .includesRemedy: "\(address): \(text)"
       case .other: "\(address): \(text); check that a server runs there: \(useGossipPort)"
       }

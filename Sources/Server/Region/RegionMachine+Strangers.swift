@@ -48,7 +48,10 @@ extension RegionMachine {
         gatesGossip
         ? "a secret or gossip key, and this server has none"
         : isEncrypted ? "another secret or gossip key" : "no secret or gossip key"
-      notes.append("\(host) has tried to join with \(difference). Give all servers the same.")
+      let rotation: String =
+        !gatesGossip && isEncrypted
+        ? " If 'nomadd rotate-ca' has ended its secret, it needs the new one, or 'nomadd join' with a token." : ""
+      notes.append("\(host) has tried to join with \(difference). Give all servers the same." + rotation)
     }
     return notes
   }

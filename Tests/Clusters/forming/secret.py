@@ -1,6 +1,9 @@
 """One secret makes a secure cluster: under systemd from the same user data, and in the foreground with mistakes."""
+import contextlib
 import json
+import os
 import re
+import signal
 import subprocess
 import textwrap
 
@@ -10,6 +13,7 @@ from harness.host import ENVIRONMENT, Host
 
 SERVER = "nomadd --server --bootstrap-expect 3"
 STEPS = Steps()
+LATER = "env FAKETIME_DONT_FAKE_MONOTONIC=1 faketime -f +120d"
 
 
 def make_public(machine):
@@ -31,12 +35,14 @@ def launch(machine, command):
     log = machine.root / f"agent-{len(list(machine.root.glob('*.log')))}.log"
     with open(log, "w") as output:
         process = subprocess.Popen([*machine.enter(), "sh", "-c", f"cd /root && exec {command}"], env=ENVIRONMENT,
-                                   stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+                                   stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True)
     return process, log.read_text
 
 
 def stop(process):
-    process.kill()
+    # Under faketime, the agent is a child of the process.
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
     process.wait()
 
 
@@ -134,13 +140,27 @@ class Site:
         self.agents = {}
 
     def start(self, machine, secret, options=""):
-        if machine in self.agents:
-            stop(self.agents[machine][0])
+        self.stop(machine)
         if secret:
             give(machine, secret)
             options += " --secret-file cluster.secret"
         self.agents[machine] = launch(machine, f"{SERVER} --retry-join {self.machines[0].address} {options}")
         wait("the agent", lambda: "Log data will stream" in self.agents[machine][1]())
+
+    def start_client(self, machine, clock=""):
+        """Starts a client of the first machine, with the secret that it has."""
+        self.stop(machine)
+        self.agents[machine] = launch(machine, f"{clock} nomadd --client --servers {self.machines[0].address} "
+                                               "--secret-file cluster.secret")
+
+    def start_alone(self, machine, options="", clock=""):
+        self.stop(machine)
+        self.agents[machine] = launch(machine, f"{clock} nomadd --server --bootstrap-expect 1 {options} "
+                                               "--secret-file cluster.secret")
+
+    def stop(self, machine):
+        if machine in self.agents:
+            stop(self.agents.pop(machine)[0])
 
     def reset(self):
         for process, _ in self.agents.values():
@@ -149,6 +169,25 @@ class Site:
         for machine in self.machines:
             machine.run("rm -rf /var/lib/nomadd /root/*; find /etc/nomadd.d -mindepth 1 -delete")
         return self.machines
+
+
+def copy_disk(source, target):
+    target.run("rm -rf /var/lib/nomadd; find /etc/nomadd.d -mindepth 1 -delete")
+    sandbox.shell(f"""cp -a {source.data} {target.data} && cp -a {source.config}/. {target.config}
+        cp -a {source.root}/cluster.secret {target.root}""")
+
+
+def key_of(machine):
+    return machine.run("nomadd rotate-ca --show-key").strip()
+
+
+def ready_keys(server):
+    nodes = [server.api(f"/v1/node/{node['ID']}") for node in server.api("/v1/nodes") if node["Status"] == "ready"]
+    return {node["Links"]["nomadd.key"] for node in nodes}
+
+
+def private_network(machine):
+    return re.search(r'private_network = "(.*)"', machine.run("cat /etc/nomadd.d/options.hcl"))[1]
 
 
 def await_words(machine, command, *words):
@@ -202,10 +241,118 @@ def an_open_cluster_keeps_its_state_when_it_gets_a_secret(site):
     site.machines[0].ask("nomad var put -force kept value=precious")
     for machine in site.machines:
         machine.run("install -m 600 /dev/stdin /etc/nomadd.d/cluster.secret", answer=site.secret)
+    alpha, _, gamma = site.machines
+    site.agents[alpha][0].send_signal(signal.SIGHUP)
+    await_words(alpha, "nomad status", "needs a restart", "alpha, beta and gamma")
+    expect_in(site.agents[alpha][1](), "needs a restart")
+    for machine in site.machines:
         site.start(machine, None)
     for machine in site.machines:
         machine.await_state()
         expect_in(machine.run("NOMAD_TOKEN=' ' nomad var get kept", 1), "Permission denied")
+        expect(private_network(machine), "off")
+    expect("needs a restart" in alpha.attempt("nomad status")[1], False)
+
+    # A replacement has only the secret, and must not bring the private network that would close the tasks' ports.
+    site.stop(gamma)
+    gamma.run("rm -rf /var/lib/nomadd; find /etc/nomadd.d -mindepth 1 ! -name cluster.secret -delete")
+    site.start(gamma, None)
+    eventually(lambda: expect(private_network(gamma), "off"))
+    gamma.await_state()
+
+
+@STEPS.add
+def servers_from_an_image_in_which_the_agent_has_run_form_a_cluster(site):
+    alpha, beta, gamma = site.reset()
+    site.start(gamma, site.secret)
+    site.stop(gamma)
+    for machine in alpha, beta:
+        copy_disk(gamma, machine)
+    for machine in site.machines:
+        site.start(machine, None, "--secret-file cluster.secret")
+    alpha.await_cluster(site.machines)
+    expect(len({key_of(machine) for machine in site.machines}), 3)
+
+
+@STEPS.add
+def copies_of_a_client_get_keys_of_their_own_unless_it_is_banned(site):
+    server, original, copy = site.reset()
+    give(server, site.secret)
+    give(original, server.run("nomadd secret --client --secret-file cluster.secret"))
+    site.start_alone(server)
+    site.start_client(original)
+    server.await_cluster([server], [original])
+    own_id = copy.run("cat /etc/machine-id")
+    for machine_id in own_id, original.run("cat /etc/machine-id"):
+        site.stop(copy)
+        copy_disk(original, copy)
+        copy.run("cat >/etc/machine-id", answer=machine_id)
+        site.start_client(copy)
+        eventually(lambda: expect(len(ready_keys(server) & {key_of(original), key_of(copy)}), 2), 90)
+
+    server.run(f"nomad var put nomadd/banned/{key_of(original)} reason=stolen")
+    site.stop(copy)
+    copy_disk(original, copy)
+    copy.run("cat >/etc/machine-id", answer=own_id)
+    site.start_client(copy)
+    wait("the ban", lambda: "is banned" in site.agents[copy][1]().partition("Log data will stream")[2])
+    expect(key_of(copy), key_of(original))
+
+
+@STEPS.add
+def a_client_that_was_off_for_four_months_enrols_again(site):
+    server, client, _ = site.reset()
+    give(server, site.secret)
+    give(client, server.run("nomadd secret --client --secret-file cluster.secret"))
+    site.start_alone(server)
+    site.start_client(client)
+    server.await_cluster([server], [client])
+    key = key_of(client)
+    site.stop(client)
+    site.start_alone(server, clock=LATER)
+    site.start_client(client, LATER)
+    wait("the registration", lambda: "node registration complete" in site.agents[client][1](), 90)
+    expect((key_of(client), "join-token" in site.agents[server][1]()), (key, False))
+
+
+@STEPS.add
+def a_new_secret_admits_hosts_and_all_regions_keep_one_token(site):
+    east, west, late = site.reset()
+    for machine in east, west:
+        give(machine, site.secret)
+    site.start_alone(east, "--region east")
+    site.start_alone(west, f"--region west --retry-join {east.address}")
+
+    def try_both_regions():
+        for machine, other in (east, "west"), (west, "east"):
+            machine.ask(f"nomad acl token list -region {other}")
+    try_both_regions()
+    first = re.search(r"NOMAD_TOKEN=(\S+)", east.run("nomadd env"))[1]
+    give(east, site.other, "new.secret")
+    east.run("nomadd secret --client --secret-file new.secret >client.secret")
+    for name, refusal in ("cluster.secret", "has this secret already"), ("client.secret", "a client's secret"):
+        expect_in(east.run(f"nomadd rotate-ca --yes --secret-file {name}", 1), refusal)
+    east.run("nomadd rotate-ca --yes --prepare --secret-file new.secret")
+    expect_in(east.run("nomadd rotate-ca --yes"), "The new secret admits hosts")
+    try_both_regions()
+    for machine in east, west:
+        machine.run(f"NOMAD_TOKEN={first} nomad job status", 1)
+    expect_in(west.run("nomadd rotate-ca --yes --secret-file cluster.secret", 1), "has ended the secret")
+    # A run that has ended before the gossip key was replaced leaves the servers with another one.
+    east.run("key=$(head -c 32 /dev/urandom | base64); nomad operator keyring -install $key; "
+             "nomad operator keyring -use $key")
+    expect_in(east.run("nomadd rotate-ca --yes --secret-file new.secret"), "Only its gossip key is missing")
+
+    site.start(late, site.secret, "--region east")
+    await_words(late, "nomad status", "rotate-ca")
+    site.start(late, site.other, "--region east")
+    late.await_cluster([east, late])
+    site.stop(late)
+    late.run("rm -rf /var/lib/nomadd; find /etc/nomadd.d -mindepth 1 -delete")
+    give(late, (east.root / "client.secret").read_text())
+    site.agents[late] = launch(
+        late, f"nomadd --client --region west --servers {west.address} --secret-file cluster.secret")
+    west.await_cluster([west], [late])
 
 
 @STEPS.add
@@ -251,7 +398,7 @@ def servers_that_meet_at_public_addresses_need_no_common_private_network(site):
 
 
 @marks.root
-@marks.lasts(2)
+@marks.lasts(3)
 def test_mistakes_with_a_secret(options):
     host.prepare(options.bin)
     in_turn(STEPS, Site())

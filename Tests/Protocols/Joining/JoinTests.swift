@@ -120,6 +120,60 @@ extension JoinDialer {
   }
 }
 
+@Suite struct SecretExchangeTests {
+  private let secret = ClusterSecret.server(Array(0..<32))
+
+  private func bench() throws -> Bench { try Bench(secret.authority(region: "global", at: start.wall)) }
+
+  @Test func `a client with a secret waits until the server knows the bans and the private network`() throws {
+    var bench = try bench()
+    bench.cluster.isBanned = { _ in nil }
+    bench.cluster.guessesNetwork = true
+    #expect(try bench.ask(.token(secret.clientToken(at: start.wall))).outcome == nil)
+    bench.cluster.isBanned = { _ in false }
+    bench.acceptor.handleChange(in: bench.cluster, at: start, effects: &bench.effects)
+    #expect(bench.acceptor.takeEvents().isEmpty && bench.acceptor.hasWaitingClients)
+    bench.cluster.guessesNetwork = false
+    bench.acceptor.handleChange(in: bench.cluster, at: start, effects: &bench.effects)
+    #expect(bench.acceptor.takeEvents().count == 1 && !bench.acceptor.hasWaitingClients)
+  }
+
+  @Test func `a client that has waited in vain is sent to the other servers`() throws {
+    var bench = try bench()
+    bench.cluster.isBanned = { _ in nil }
+    _ = try bench.ask(.token(secret.clientToken(at: start.wall)))
+    bench.acceptor.handleTimeout(at: start.instant + JoinAcceptor.leaderTimeout, effects: &bench.effects)
+    var frame = JoinFrame()
+    let sent = bench.effects.takeSent()
+    let reply = try frame.add(sent.bytes, of: JoinReply.self)
+    #expect(reply?.isTemporary == true && reply?.others == ["10.0.0.2:4647"] && !bench.acceptor.hasWaitingClients)
+  }
+
+  /// Each case is whether the client has the secret, whether its key is banned, and whether it gets a certificate.
+  @Test(arguments: [(true, false, true), (true, true, false), (false, false, false)])
+  func `a client that was off for four months enrols again with its secret`(has: Bool, isBanned: Bool, gets: Bool)
+    throws
+  {
+    var bench = try bench()
+    let key = try PrivateKey.generate()
+    let old = try bench.authority.certificate(for: key.publicKey, as: .client, addresses: [], at: start.wall)
+    bench.now = later(.hours(24 * 120))
+    bench.cluster.isBanned = { isBanned && $0 == key.publicKey.name }
+    let signer = CertificateRenewal.Signer.servers(bench.authority.trusted, name: "n", region: "global")
+    var renewal = CertificateRenewal(old, key: key, signedBy: signer, at: bench.now.instant)
+    if has { renewal.secretToken = try secret.clientToken(at: bench.now.wall) }
+    var own = Effects(seed: 2)
+    renewal.handleTimeout(servers: [Bench.address], at: bench.now, effects: &own)
+    let (id, now) = (try #require(own.dialed), bench.now)
+    var peer = TLSPeer(identity: PeerIdentity(.server, of: "global"), sessionSecret: [1])
+    peer.authorityFingerprint = bench.authority.pin
+    renewal.drive(at: now, &own) { $0.handleSecured(id, peer, at: now.instant, effects: &$1) }
+    let reply = bench.answer(to: own.takeSent())
+    renewal.drive(at: now, &own) { $0.handleReceived(id, reply.bytes, at: now.instant, effects: &$1) }
+    #expect(renewal.takeUpdate()?.certificate.publicKey == (gets ? key.publicKey : nil))
+  }
+}
+
 @Suite struct JoinExchangeTests {
   @Test func `a join token for a client gives a certificate for its role and address, and no secret`() throws {
     var bench = try Bench()

@@ -37,6 +37,49 @@ import Testing
     #expect(try !ClusterAuthority.create(region: "global", at: now).isFromSecret)
   }
 
+  @Test func `all regions of a secret have one token, and those of init each their own`() throws {
+    let west = try authority(secret, region: "west")
+    #expect(try west.managementSecret() == authority(secret).managementSecret())
+    #expect(try west.possibleManagementSecrets(in: "west").count == 2)
+    #expect(try west.possibleManagementSecrets(in: "global") == [west.managementSecret()])
+    let made = try ClusterAuthority.create(region: "global", at: now)
+    #expect(try made.managementSecret() != ClusterAuthority(made.authority, region: "west").managementSecret())
+  }
+
+  @Test func `a client enrols again if it is a copy or has lost its certificate, but never under another CA`() throws {
+    let (own, ended) = (try authority(secret), try authority(.generate()))
+    let key = try PrivateKey.generate()
+    var host = HostState()
+    host.isComplete = true
+    host.trusted = own.trusted
+    host.credentials = (key, try own.certificate(for: key.publicKey, as: .client, addresses: [], at: now))
+    host.client = HostState.Client()
+    func verdicts() -> [SecretPlan.Verdict] { [own.pin, ended.pin].map { SecretPlan.verdict(on: host, pin: $0) } }
+    #expect(verdicts() == [.inPlace, .unused])
+    host.client?.isCopy = true
+    #expect(verdicts() == [.setUp, .unused])
+    host.client?.isCopy = false
+    host.credentials = nil
+    #expect(verdicts() == [.setUp, .unused])
+  }
+
+  @Test func `a rotation does not end on a secret that a host which is left out now may have`() throws {
+    var plan = try RotationPlan(after: authority(secret), to: authority(.generate()), at: now)
+    var server = RotationList.Machine(.server, name: "a", region: "global", address: "10.0.0.1:4647")
+    var client = RotationList.Machine(.client, name: "b", region: "global", address: "10.0.0.2")
+    (server.key, client.key) = ([1], [2])
+    plan.recipients = [server.keyName]
+    var list = RotationList()
+    list.included = [server, client]
+    #expect(!plan.hasServedHost(missingFrom: list))
+    (list.included, list.leftOut) = ([server], [client])
+    #expect(plan.hasServedHost(missingFrom: list))
+    plan.excluded = list.exclusions
+    #expect(!plan.hasServedHost(missingFrom: list))
+    list.included = []
+    #expect(plan.hasServedHost(missingFrom: list))
+  }
+
   @Test func `the clients' secret admits clients in any region, and gives no CA`() throws {
     let derived = try ClusterSecret(secret.forClients(at: now).text)
     #expect(try derived.authority(region: "global", at: now) == nil)
@@ -74,6 +117,13 @@ import Testing
     host.server?.storedGossipKey = try own.firstGossipKey()
     #expect([own.pin, other.pin].map { SecretPlan.verdict(on: host, pin: $0) } == [.inPlace, .setUp])
     #expect(try SecretPlan.steps(for: host, under: other).contains(.updateKeyring(other.firstGossipKey())))
+
+    host.server?.isBlankCopy = true
+    #expect(SecretPlan.verdict(on: host, pin: own.pin) == .setUp)
+    let steps = try SecretPlan.steps(for: host, under: own)
+    #expect(steps.contains(.forgetServerID))
+    #expect(try steps.last == .installServer(own, key: nil, managementSecret: own.managementSecret()))
+    host.server?.isBlankCopy = false
 
     host.server?.hasCommitted = true
     #expect([own.pin, other.pin].map { SecretPlan.verdict(on: host, pin: $0) } == [.inPlace, .unused])

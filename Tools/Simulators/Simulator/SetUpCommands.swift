@@ -121,11 +121,12 @@ final class SetUpCommands {
 
   // MARK: A secret
 
-  /// Starts a server, or starts it again, with this secret.
-  func start(server agent: VirtualAgent, with secret: ClusterSecret) throws {
+  /// Starts a server, or starts it again, with this secret. `isBlankCopy` stands for the daemon's look at the host.
+  func start(server agent: VirtualAgent, with secret: ClusterSecret, isBlankCopy: Bool = false) throws {
     let host = VirtualHost(agent: agent, commands: self)
     var state: HostState = try host.state()
-    state.server?.hasCommitted = agent.hasRaftState
+    state.server?.hasCommitted = agent.hasRaftState || agent.disk.hasLog
+    state.server?.isBlankCopy = isBlankCopy
     guard let authority = try secret.authority(region: agent.plan.region, at: host.now) else {
       throw Failure(description: "\(agent.plan.name) has a client's secret")
     }
@@ -146,8 +147,10 @@ final class SetUpCommands {
 
   // MARK: rotate-ca
 
-  /// Returns the list when the command would end with 0.
-  func rotateAuthority(on server: VirtualAgent, without excluded: [String]) throws -> RotationList {
+  /// Returns the list when the command would end with 0. `next` is the CA of `--secret-file`.
+  func rotateAuthority(on server: VirtualAgent, without excluded: [String], to next: ClusterAuthority? = nil) throws
+    -> RotationList
+  {
     guard let credentials = server.credentials, let current = try credentials.authority() else {
       throw Failure(description: "\(server.plan.name) has no CA")
     }
@@ -162,7 +165,7 @@ final class SetUpCommands {
     }
     guard let list = found else { preconditionFailure("the survey ends with a list") }
 
-    var plan = try earlier ?? RotationPlan(after: current, at: simulation.moment(server).wall)
+    var plan = try earlier ?? RotationPlan(after: current, to: next, at: simulation.moment(server).wall)
     plan.excluded = Set(plan.excluded + excluded + list.leftOut.map(\.identifier)).sorted()
     credentials.rotationPlan = plan
     var progress = RotationProgress(

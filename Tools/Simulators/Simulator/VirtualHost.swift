@@ -76,6 +76,7 @@ struct VirtualHost: JoiningHost {
       case .setServerAside:
         simulation.wipe(agent)
         uses = nil
+      case .forgetServerID: simulation.wipe(agent)
       case .countTokenUses: uses = []
       case .stopCountingTokenUses: uses = nil
       case .saveOrigin(let saved): origin = saved
@@ -101,6 +102,7 @@ struct VirtualHost: JoiningHost {
       case .installClient(let key, let certificate, _, let trusted):
         agent.credentials = VirtualCredentials(key: key, certificate: certificate, trusted: trusted)
         agent.plan.certificate = VirtualCertificate(.client)
+      case .removeKey where steps.contains(.forgetServerID): break
       case .setNodeAside, .removeKey: throw SetUpCommands.Failure(description: "\(agent.plan.name) counts as a copy")
       case .useRegion, .useDatacenter, .usePrivateNetwork, .replicateACLs, .checkSettings, .removeHighWaterMark,
         .updateKeyring, .releaseKey:

@@ -40,6 +40,7 @@ struct Stage: Sendable {
     Stage("links") { seed, _ in LinkScenario(seed: seed) },
     Stage("clocks") { seed, _ in ClockScenario(seed: seed) },
     Stage("secure") { seed, _ in SecureScenario(seed: seed) },
+    Stage("secret") { seed, _ in SecretScenario(seed: seed) },
     Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, setup, accidents, reach, data, releases, rollbacks,
     mirrors, schedules, raft,
   ]

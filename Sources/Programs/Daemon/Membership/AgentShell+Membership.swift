@@ -42,8 +42,10 @@ struct StoredMembership {
     guard configuration.isServer else {
       let signer = CertificateRenewal.Signer.servers(
         trusted.filter(\.isClusterAuthority), name: configuration.name, region: configuration.region)
-      machines = ClusterMembership(
-        renewal: CertificateRenewal(certificate, key: key, signedBy: signer, at: now.instant))
+      var renewal = CertificateRenewal(certificate, key: key, signedBy: signer, at: now.instant)
+      // The start has warned of a secret that cannot be used.
+      renewal.secretToken = try? configuration.secretToken(at: now.wall)
+      machines = ClusterMembership(renewal: renewal)
       return
     }
     let secrets = try ServerSecrets(configuration)
@@ -79,6 +81,7 @@ struct StoredMembership {
         certificate, key: key, signedBy: .own(authority, hosts: names.hosts, addresses: names.addresses),
         at: now.instant),
       original: try secrets.makeDuplicateWatch(configuration, key: key, at: now.instant))
+    machines.networkInquiry = secrets.makeNetworkInquiry(key: key)
   }
 }
 
@@ -119,6 +122,9 @@ extension AgentShell {
     var failure: String?
     do throws(StartFailure) {
       let known = try SmallFile(configuration.tls.caFile).decoded(Certificate.all(inPEM:)) ?? []
+      if update.dropsFormerAuthority, configuration.isServer {
+        try ServerSecrets(configuration).recordEndedSecrets(of: known, except: update.trusted)
+      }
       failure = configuration.store(update, trusting: known) ?? reloadCertificates()
       if failure == nil, let shouldClose = update.connectionsToClose(trusting: known) {
         network.endStreams(whosePeer: shouldClose)

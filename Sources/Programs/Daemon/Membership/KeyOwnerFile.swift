@@ -39,6 +39,11 @@ package struct KeyOwnerFile {
     if try file.read() != bytes { try file.replace(bytes) }
   }
 
+  /// Records that the key belongs to a machine other than this one.
+  func disown(_ certificate: Certificate) throws(DurableError) {
+    try file.replace(Array("\(certificate.publicKey.name)\nanother\n\n".utf8))
+  }
+
   /// Leaves the key to the node that starts next.
   package func release() throws(DurableError) {
     if SmallFile.exists(file.path) { try file.remove() }

@@ -21,6 +21,14 @@ package struct SetUpDirectory {
 
   package init(path: String) { self.path = path }
 
+  /// The user's default directory; nil for a user without a home.
+  package static var usual: SetUpDirectory? {
+    let environment = ProcessEnvironment.all
+    return SetUpFiles.directory(
+      isRoot: geteuid() == 0, configHome: environment["XDG_CONFIG_HOME"], home: environment["HOME"]
+    ).map { SetUpDirectory(path: $0.absolute) }
+  }
+
   /// The directory whose `secure.hcl` the agent has loaded, if any.
   init?(loadedBy configuration: AgentConfiguration) {
     guard let file = configuration.loadedFiles.first(where: { $0.hasSuffix("/" + Self.secureName) }) else { return nil }

@@ -16,8 +16,17 @@ struct SecretRetirement {
   let configuration: AgentConfiguration
 
   /// The other servers notice that their token has ended, and take the successor from their state.
-  func replaceFirstToken(of region: String) throws {
-    let first: String = try ClusterAuthority(authority.authority, region: region).managementSecret()
+  func replaceFirstToken(in regions: Set<String>) throws {
+    guard let successor = SecureRandom.uuid() else { throw StartFailure(sentence: "cannot read random bytes") }
+    // The own region comes last, because the requests to the others pass through it with the same token.
+    for region in regions.subtracting([configuration.region]).sorted() + [configuration.region] {
+      for first in try authority.possibleManagementSecrets(in: region) {
+        try replace(first, by: successor, in: region)
+      }
+    }
+  }
+
+  private func replace(_ first: String, by successor: String, in region: String) throws {
     var client: APIClient = try configuration.localClient(token: first)
     client.region = region
     do throws(ClientError) {
@@ -26,7 +35,10 @@ struct SecretRetirement {
         guard error.isPermissionDenied else { throw error }
         return
       }
-      let body: JSONValue = ["Name": .string(JoinService.successorTokenName), "Type": "management", "Global": true]
+      let body: JSONValue = [
+        "Name": .string(JoinService.successorTokenName), "Type": "management", "Global": true,
+        "SecretID": .string(successor),
+      ]
       let made: JSONValue = try client.json(client.send("PUT", "/v1/acl/token", body: Array(body.text().utf8)))
       client.token = made.text("SecretID")
       try client.delete("/v1/acl/token/" + accessor, [])
@@ -39,10 +51,27 @@ struct SecretRetirement {
 
   /// Returns the failure instead of throwing it, because a server that is to be excluded must not hold up the rotation.
   func replaceFirstGossipKey() throws -> StartFailure? {
-    let first: String = Base64.encode(try authority.firstGossipKey().bytes)
-    guard try ServerSecrets(configuration).gossipKeys.contains(authority.firstGossipKey()) else { return nil }
+    let first: [UInt8] = try authority.firstGossipKey()
+    guard try ServerSecrets(configuration).gossipKeys.contains(first) else { return nil }
     guard let fresh = SecureRandom.bytes(32) else { throw StartFailure(sentence: "cannot read random bytes") }
-    let next: String = Base64.encode(fresh.bytes)
+    return try replaceGossipKeys([first], by: fresh).map {
+      StartFailure(
+        sentence: "the CA is replaced, but the gossip key that follows from the secret is still accepted; replace it "
+          + "with `nomad operator keyring`\n\($0.text)")
+    }
+  }
+
+  /// Leaves the servers with only the gossip key of a new secret, which is the one that new servers come with.
+  func useGossipKey(of next: ClusterAuthority) throws {
+    let key: [UInt8] = try next.firstGossipKey()
+    guard let error = try replaceGossipKeys(ServerSecrets(configuration).gossipKeys.filter { $0 != key }, by: key)
+    else { return }
+    throw StartFailure(
+      sentence: "the CA is replaced, but not the gossip key, so new servers cannot join yet. Switch off the servers "
+        + "that are excluded, and run this command again with the same --secret-file\n\(error.text)")
+  }
+
+  private func replaceGossipKeys(_ former: [[UInt8]], by next: [UInt8]) throws -> ClientError? {
     // The agent on this host puts the successor into the file within three seconds.
     var client: APIClient = try configuration.localClient(token: "")
     _ = waitUntil(within: .seconds(15)) {
@@ -50,15 +79,13 @@ struct SecretRetirement {
       return (try? client.get("/v1/acl/token/self")) != nil
     }
     do throws(ClientError) {
-      for (verb, key) in [("install", next), ("use", next), ("remove", first)] {
-        let body: JSONValue = ["Key": .string(key)]
+      for (verb, key) in [("install", next), ("use", next)] + former.map({ ("remove", $0) }) {
+        let body: JSONValue = ["Key": .string(Base64.encode(key.bytes))]
         _ = try client.send("PUT", "/v1/agent/keyring/" + verb, body: Array(body.text().utf8))
       }
       return nil
     } catch {
-      return StartFailure(
-        sentence: "the CA is replaced, but the gossip key that follows from the secret is still accepted; replace it "
-          + "with `nomad operator keyring`\n\(error.text)")
+      return error
     }
   }
 }

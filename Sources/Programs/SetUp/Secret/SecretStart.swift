@@ -13,7 +13,7 @@ import Reactor
 public func applySecret(to given: AgentConfiguration) throws -> [String]? {
   guard ServiceUnit.isConfined else { return try SecretStart(given, usesService: false)?.run() }
   // The unit has set the host up before, as root. This process can neither read the secret nor write the files.
-  guard !given.tls.rpc, let file = try SecretStart.secretFile(of: given) else { return nil }
+  guard !given.tls.rpc, let file = try SecretFile.find(for: given) else { return nil }
   throw StartFailure(
     sentence: "the service cannot set itself up with \(file.path); put the secret into /etc/nomadd.d/cluster.secret")
 }
@@ -27,7 +27,7 @@ struct SecretStart {
 
   /// Nil if the agent has no secret, and has never had one.
   init?(_ given: AgentConfiguration, usesService: Bool) throws {
-    let file: SecretFile? = try Self.secretFile(of: given)
+    let file: SecretFile? = try SecretFile.find(for: given)
     guard let data = given.dataDirectory ?? given.serverDirectory ?? given.clientDirectory else {
       guard let file else { return nil }
       throw StartFailure(sentence: "an agent with the secret in \(file.path) must keep its state; add --data-dir")
@@ -70,20 +70,6 @@ struct SecretStart {
   /// The secret, if it has been read already. A pipe gives it only once.
   private var secret: ClusterSecret?
 
-  /// The file that `--secret-file` names, or else `cluster.secret` beside the configuration. The default directory
-  /// counts for an agent without `--config`, and for the host's own agent, which has the default `data_dir`.
-  static func secretFile(of given: AgentConfiguration) throws(StartFailure) -> SecretFile? {
-    if let path = given.secretFile { return try SecretFile(path) }
-    guard !given.developmentMode else { return nil }
-    var folders: [String] = given.configurationPaths.map {
-      SmallFile.directoryExists($0) ? $0 : $0.absolute.parentDirectory
-    }
-    if let usual = SetUpDirectory.usual, folders.isEmpty || given.dataDirectory == HostFacts.defaultDataDirectory {
-      folders.append(usual.path)
-    }
-    return folders.lazy.compactMap(SecretFile.init(in:)).first
-  }
-
   private static func read(_ file: SecretFile?, for given: AgentConfiguration) throws(StartFailure) -> ClusterSecret {
     guard let file else {
       throw StartFailure(
@@ -99,6 +85,12 @@ struct SecretStart {
   /// Returns the agent's arguments. A client waits here until a server has admitted it.
   func run() throws -> [String] {
     let given: AgentConfiguration = try SetUpDirectory.resolve(record.arguments, files: DiskFiles())
+    if given.isServer, directory.isComplete, let range = try ServerSecrets(given).regionNetworkFile.text(),
+      !range.isEmpty
+    {
+      var setUp = try SetUp(directory, as: .server, usesService: usesService)
+      try setUp.adoptRegionNetwork(range)
+    }
     let secret: ClusterSecret
     do { secret = try self.secret ?? Self.read(file, for: given) } catch {
       guard directory.isComplete else { throw error }
@@ -106,16 +98,14 @@ struct SecretStart {
       if let file, SmallFile.exists(file.path) { printText("Warning: \(error)", to: STDERR_FILENO) }
       return record.arguments
     }
-    let token: JoinToken = try secret.clientToken(at: Loop.wallNow())
-    switch SecretPlan.verdict(on: try host(given), pin: token.pin) {
+    let authority: ClusterAuthority? = try secret.authority(region: given.region, at: Loop.wallNow())
+    let host: HostState = try directory.host(of: given)
+    switch SecretPlan.verdict(on: host, pin: try authority?.pin ?? secret.clientToken(at: Loop.wallNow()).pin) {
     case .inPlace: break
-    case .unused:
-      printText(
-        "Warning: the secret in \(file?.path ?? "") is not used, because this host belongs to a cluster with another "
-          + "CA. After `nomadd rotate-ca`, remove the file. To move the host to another cluster, use `nomadd join`.",
-        to: STDERR_FILENO)
+    case .unused: printText("Warning: the secret in \(file?.path ?? "") \(SecretFile.unusedReason)", to: STDERR_FILENO)
     case .setUp where given.isServer:
-      try setUpServer(with: secret, given, pin: token.pin)
+      guard let authority else { preconditionFailure("a server has refused a client's secret") }
+      try setUpServer(under: authority, given, found: host)
       announce()
     case .setUp:
       if case .server = secret {
@@ -123,34 +113,15 @@ struct SecretStart {
           "Warning: this client has the servers' secret; `nomadd secret --client` derives one that grants less.",
           to: STDERR_FILENO)
       }
-      try ClientEnrolment(directory: directory, given: given, token: token).run()
-      announce()
-      // Looking for the servers has started a loop and its threads, which an agent sets up by itself.
-      throw replaceProcess(arguments: [CommandLine.arguments[0]] + record.arguments)
+      let token: JoinToken = try secret.clientToken(at: Loop.wallNow())
+      if try ClientEnrolment(directory: directory, given: given, found: host, token: token).run() { announce() }
     }
     return record.arguments
   }
 
-  /// What `SecretPlan.verdict` needs. It is read without the lock, which a `nomadd join` that restarts the agent holds.
-  private func host(_ given: AgentConfiguration) throws -> HostState {
-    var host = HostState()
-    host.region = given.region
-    host.isComplete = directory.isComplete
-    host.trusted = directory.trustedAuthorities
-    host.credentials = directory.credentials
-    guard given.isServer else { return host }
-    let secrets = try ServerSecrets(given)
-    var server = HostState.Server()
-    server.authority = try secrets.authority()
-    server.origin = secrets.origin
-    server.hasCommitted = secrets.hasCommitted
-    host.server = server
-    return host
-  }
-
-  private func setUpServer(with secret: ClusterSecret, _ given: AgentConfiguration, pin: [UInt8]) throws {
+  private func setUpServer(under authority: ClusterAuthority, _ given: AgentConfiguration, found: HostState) throws {
     // Without this file, a start that was interrupted while it replaced another secret's files does so again.
-    if directory.isComplete, !directory.trustedAuthorities.contains(where: { $0.publicKey.fingerprint == pin }) {
+    if directory.isComplete, !found.trusted.contains(where: { $0.publicKey.fingerprint == authority.pin }) {
       try SmallFile(directory.secureFilePath).remove()
     }
     var setUp = try SetUp(directory, as: .server, usesService: usesService)
@@ -162,11 +133,18 @@ struct SecretStart {
     }
     try setUp.guessAddress()
     try setUp.checkBeforeChanging()
-    if given.privateRange == nil { try setUp.choosePrivateNetwork() }
-    guard let authority = try secret.authority(region: given.region, at: setUp.now) else {
-      preconditionFailure("a server has refused a client's secret")
+    try setUp.keepPortsOfOpenCluster()
+    let guessesNetwork: Bool = try setUp.configuration().privateRange == nil
+    if guessesNetwork { try setUp.choosePrivateNetwork() }
+    var host = try HostState(reading: setUp)
+    host.server?.host = try setUp.configuration().hostSignature
+    host.server?.guessesNetwork = guessesNetwork
+    host.server?.isBlankCopy = found.server?.isBlankCopy == true
+    if found.server?.isBlankCopy == true {
+      printNote(
+        "This server's files were made on another host, before any cluster. It takes an ID and a key of its own.")
     }
-    for step in try SecretPlan.steps(for: HostState(reading: setUp), under: authority) { try setUp.perform(step) }
+    for step in try SecretPlan.steps(for: host, under: authority) { try setUp.perform(step) }
   }
 
   private func announce() {

@@ -2,8 +2,6 @@ import Base
 import Configuration
 import Daemon
 import Durable
-import Flags
-import Glibc
 import Records
 
 /// The command line of an agent that a secret has set up. Its settings may be options, or files elsewhere, and commands
@@ -28,12 +26,4 @@ extension SetUpDirectory {
   var agentArguments: [String] { lastStart?.arguments ?? ["--config", path] }
 
   var isComplete: Bool { SmallFile.exists(secureFilePath) }
-
-  /// The user's default directory; nil for a user without a home.
-  static var usual: SetUpDirectory? {
-    let environment = ProcessEnvironment.all
-    return SetUpFiles.directory(
-      isRoot: geteuid() == 0, configHome: environment["XDG_CONFIG_HOME"], home: environment["HOME"]
-    ).map { SetUpDirectory(path: $0.absolute) }
-  }
 }

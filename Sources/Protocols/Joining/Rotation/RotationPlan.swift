@@ -20,9 +20,9 @@ public struct RotationPlan: Record, Sendable {
 
   public init() {}
 
-  /// Makes a new CA to follow `current`.
-  public init(after current: ClusterAuthority, at now: WallTime) throws(CryptoError) {
-    authority = try ClusterAuthority.create(region: current.region, at: now).pem
+  /// `next` is to follow `current`: the CA of a new secret, or nil for a random one.
+  public init(after current: ClusterAuthority, to next: ClusterAuthority? = nil, at now: WallTime) throws(CryptoError) {
+    authority = if let next { next.pem } else { try ClusterAuthority.create(region: current.region, at: now).pem }
     predecessor = current.newestPin
   }
 
@@ -44,6 +44,13 @@ public struct RotationPlan: Record, Sendable {
   public func hasSharedKey(current: ClusterAuthority) throws(CryptoError) -> Bool {
     let pin = try successor().certificate.pin
     return !recipients.isEmpty || current.pin == pin
+  }
+
+  /// Whether a run with this list leaves out a host that the plan's run took in, and may have given the new CA's key or
+  /// a certificate. A secret's CA admits hosts that no list shows anyway, so only this rules out ending on it.
+  public func hasServedHost(missingFrom list: RotationList) -> Bool {
+    !Set(recipients).isSubset(of: list.included.map(\.keyName))
+      || !list.excludedKeys.union(list.exclusions).isSubset(of: excluded)
   }
 
   /// Whether the plan can still be carried out: no other rotation has reached this server since it was made.

@@ -26,6 +26,10 @@ public struct HostState: Sendable {
     public var hasExpectedSize = false
     /// The configured `authoritative_region` and `replication_token`.
     public var authoritativeRegion = "", replicationToken = ""
+    /// For a start with a secret: the present values for `ServerOrigin.host` and `ServerOrigin.guessesNetwork`.
+    public var host: String = "", guessesNetwork: Bool = false
+    /// For a start with a secret: whether it has started on another host, and has neither a log nor a promise to keep.
+    public var isBlankCopy: Bool = false
 
     public init() {}
   }
@@ -46,6 +50,8 @@ public struct HostState: Sendable {
     public var hasAllocations = false
     /// Whether another machine or node may have this host's key, so that a ban of either would ban both.
     public var mayShareKey = false
+    /// For a start with a secret: whether the host's key, or its refused node, has come from another host.
+    public var isCopy: Bool = false
     /// The addresses of servers that an earlier run has saved; empty if the operator names the servers in this run.
     public var savedServers: [SocketAddress] = []
 

@@ -17,6 +17,10 @@ public struct ServerOrigin: Record, Hashable, Sendable {
   /// The gossip addresses that the cluster sent when this server last joined. They are kept here only if the operator
   /// manages `retry_join`.
   public var servers: [String] = []
+  /// The machine ID, name and address of the host on which a secret has set the server up.
+  public var host: String = ""
+  /// Whether a secret has set `private_network` without a cluster to ask. The leader's value then replaces it.
+  public var guessesNetwork: Bool = false
 
   public init() {}
 
@@ -29,6 +33,8 @@ public struct ServerOrigin: Record, Hashable, Sendable {
     field("Backup", &backup)
     field("ClientsAwaitedUntil", &clientsAwaitedUntil)
     field("Formed", &hasFormed)
+    field("GuessesNetwork", &guessesNetwork, .sparse)
+    field("Host", &host, .sparse)
     field("Region", &region)
     field("Restoring", &isRestoring, .sparse)
     field("Servers", &servers)

@@ -31,6 +31,8 @@ public enum SetUpStep: Hashable, Sendable {
   case setNodeAside(because: String)
   /// Removes the host's TLS key.
   case removeKey
+  /// Makes a server that has no log start under a new ID.
+  case forgetServerID
   /// Removes the record of how far a former log was written, which would make an empty one look damaged.
   case removeHighWaterMark
   /// Makes this the server that counts the uses of join tokens while there is no leader, or ends that.

@@ -25,7 +25,14 @@ extension RPCMethod {
       .everyServer { server, request, effects in server.status.passBootstrap(request, &server.core, &effects) }
     case .nomaddCheckState:
       .everyServer { server, request, effects in try server.checks.serve(request, &server.core, &effects) }
-    case .nomaddUseJoinToken: .leader(needsRootKey: true, JoinService.record)
+    case .nomaddUseJoinToken:
+      .leader { server, request, effects in
+        // Nothing is stored for a group's token, so its clients need not wait while a new region's root key is made.
+        if server.core.replica.state.lacksRootKey, try request.decoded(as: UseJoinTokenRequest.self).use.uses > 0 {
+          return try server.keyring.hold(request, &server.core, &effects)
+        }
+        try JoinService.record(request, &server.core, &effects)
+      }
     case .nomaddOverview:
       .anyReplica(ReadRow(traits: [.isDiagnostic, .ignoresTokenWithoutState], prepare: OverviewReads.overview))
     case .nomaddTimeline:

@@ -74,7 +74,11 @@ struct ACLAdmitter {
       ]
     } else {
       token.accessorID = newID
-      token.secretID = try Self.newSecret()
+      // `nomadd rotate-ca` gives this token one secret in all regions, as its predecessor had.
+      let isChosen: Bool =
+        token.name == JoinService.successorTokenName && token.isManagement
+        && RecordID<ACLToken>(posted.secretID) != nil && access.token(secret: posted.secretID) == nil
+      token.secretID = isChosen ? posted.secretID : try Self.newSecret()
       token.createTime = GoTime(now)
       token.isGlobal = posted.isGlobal
       token.expirationTTL = posted.expirationTTL

@@ -6,47 +6,6 @@ import Glibc
 import Joining
 import Reactor
 
-/// A file that holds a cluster's secret.
-struct SecretFile {
-  /// An absolute path.
-  let path: String
-
-  /// Throws if the secret itself was given in place of a path.
-  init(_ path: String) throws(StartFailure) {
-    guard !path.hasPrefix(ClusterSecret.prefix), !path.isEmpty else {
-      throw StartFailure(
-        sentence: "--secret-file takes the name of a file, because every user can read a command line; if that was a "
-          + "secret, make a new one")
-    }
-    self.path = path.absolute
-  }
-
-  /// `cluster.secret` in the folder; nil if it has none. A link that leads nowhere counts, and is an error later.
-  init?(in folder: String) {
-    var status = stat()
-    path = (folder + "/" + SetUpFiles.clusterSecret).absolute
-    guard unsafe lstat(path, &status) == 0 else { return nil }
-  }
-
-  /// Throws if another user could have read or planted the file.
-  func checkAccess() throws(StartFailure) {
-    try PlantedPaths.refuse(path)
-    var status = stat()
-    guard unsafe stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFREG, status.st_mode & 0o077 != 0 else {
-      return
-    }
-    throw StartFailure(
-      sentence: "\(path) is open to other users (mode \(String(status.st_mode & 0o777, radix: 8))), and its secret "
-        + "admits hosts to the cluster; run: chmod 600 \(path.shellQuoted)")
-  }
-
-  func read() throws(StartFailure) -> ClusterSecret {
-    let text: String
-    do { text = try readSecret(path) } catch { throw StartFailure(sentence: "cannot use the secret: " + error.text) }
-    do { return try ClusterSecret(text) } catch { throw StartFailure(sentence: "\(path): \(error)") }
-  }
-}
-
 extension Command {
   static let secret = Command(
     "nomadd secret", synopsis: "Print a secret with which agents form a secure cluster in any order",
