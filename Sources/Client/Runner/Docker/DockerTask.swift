@@ -436,8 +436,7 @@ final class DockerTask: DriverTask {
       let kept: KeptMounts = KeptMounts(task: specification, config: config, allocations: allocations, engine: engine)
       let hasFiles: Bool = !specification.keptPaths.isEmpty || !image.volumes.isEmpty
       let former: KeptMounts.FormerContainer? = hasFiles ? try await kept.formerContainer() : nil
-      var outcome: KeptMounts.Outcome = try await kept.provide(from: image, after: former)
-      try await images.trees.provide(for: specification, image: image.id, after: former, to: &outcome)
+      let outcome: KeptMounts.Outcome = try await kept.provide(from: image, after: former, images.trees)
       keptMounts = outcome.mounts
       inheritedVolumes = (former?.imageVolumes ?? []).map(\.volume).filter { !KeptPath.isThrowAway($0.path) }
       for remark in outcome.remarks { warn(remark) }

@@ -294,6 +294,28 @@ def a_new_mount_of_the_sources_takes_over_the_container(host):
 
 
 @STEPS.add
+def every_kind_of_place_is_taken_over_at_once(host):
+    """The job is stripped of its volumes, as one from before they were made."""
+    volumes = '[".:/app", /unnamed, ./notes.txt:/notes.txt, ./site:/site]'
+    app = Folder(host, "all", f"  web: {{{BUILT}, volumes: {volumes}}}", files={
+        "Dockerfile": DOCKERFILE + "VOLUME /store /second\n", "code": "sleep 999", "notes.txt": "first-", "site/a": ""})
+    app.run("nomad deploy")
+    job = json.loads(app.run("nomad job inspect all"))
+    group = job["Job"]["TaskGroups"][0]
+    del group["Volumes"], group["Tasks"][0]["Meta"]["nomadd_kept"]
+    app.write({"../bare.json": json.dumps(job)})
+    app.run("nomad remove -yes -erase all && nomad job run -json ../bare.json")
+    places = ["/app/media/a", "/store/a", "/second/a", "/unnamed/a", "/site/new", "/notes.txt"]
+    for place in places:
+        write(app, place, "old")
+    app.write({"code": "sleep 998"})
+    app.run("nomad deploy </dev/null")
+    app.holds(f"cat /app/code {' '.join(places)}", "sleep 998" + "old" * 5 + "first-old")
+    states = [each["TaskStates"]["web"] for each in app.instances("web") if each["ClientStatus"] == "running"]
+    expect([each["Restarts"] for each in states], [0])
+
+
+@STEPS.add
 def pauses_are_no_releases(host):
     app = Folder(host, "pauses", web([], "environment: {A: one}, healthcheck: {test: 'true', interval: 1s}"))
     app.run("nomad deploy")

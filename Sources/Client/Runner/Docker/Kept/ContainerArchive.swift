@@ -19,6 +19,10 @@ struct ContainerArchive: Sendable {
     guard found.isSuccessOrNotFound else { throw KeptMounts.failure("\(path) cannot be read") }
     self.path = path
     isMissing = found.failure != nil
+    // The engine also answers "not found" for a container that is gone, or whose mounts it cannot set up.
+    if isMissing, try await engine.response("HEAD", address("/")).failure != nil {
+      throw KeptMounts.failure("\(path) cannot be read, because the engine cannot open the container")
+    }
     // With the dot, the engine follows a link to a folder, and refuses a file.
     isFolder = try await engine.response("HEAD", address(path + "/.")).failure == nil
     target = address(isFolder ? path + "/." : path)

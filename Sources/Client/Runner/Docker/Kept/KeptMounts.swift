@@ -53,9 +53,16 @@ struct KeptMounts {
     return nil
   }
 
-  func provide(from image: ImageStore.LocalImage, after former: FormerContainer?) async throws -> Outcome {
+  /// The engine refuses to read a container that lacks the source of one of its mounts. So all that it has to read is
+  /// copied first, and only then is a tree deleted or the folder of an image's volume moved.
+  func provide(from image: ImageStore.LocalImage, after former: FormerContainer?, _ trees: SourceTrees) async throws
+    -> Outcome
+  {
     var outcome: Outcome = Outcome()
-    for kept in task.keptPaths where kept.kept.kind == .plain {
+    if let former { try await trees.takeOver(from: former, for: task, image: image.id) }
+    let moved: [String] = former?.imageVolumes.map(\.volume.path) ?? []
+    let plain: [KeptPlace] = task.keptPaths.filter { $0.kept.kind == .plain }
+    for kept in plain.filter({ !moved.contains($0.destination) }) + plain.filter({ moved.contains($0.destination) }) {
       let volume: KeptVolume = KeptVolume(directory: kept.directory)
       let bind: [String]? = Self.bind(at: kept.destination, in: config)
       let own: String = KeptVolume.entry(for: kept.destination, ofReplica: task.service?.index ?? 0)
@@ -85,6 +92,7 @@ struct KeptMounts {
         throw Self.failure("\(kept.destination): \(failure)")
       }
     }
+    try await trees.provide(for: task, image: image.id, to: &outcome)
     return outcome
   }
 
@@ -168,8 +176,9 @@ struct KeptMounts {
   static func changes(of container: String, at path: String, _ engine: DockerEngine) async throws -> [String] {
     let answer = try await engine.response("GET", "/containers/\(container)/changes")
     if let failure = answer.failure { throw Self.failure("its changes cannot be read: \(failure.text)") }
+    guard let list: JSONValue = answer.json else { throw Self.failure("the list of its changes is malformed") }
     // The engine numbers the kinds: changed, added and deleted.
-    let all: [(path: String, kind: Int64)] = (answer.json?.array ?? []).map {
+    let all: [(path: String, kind: Int64)] = (list.array ?? []).map {
       ($0["Path"]?.string ?? "", $0["Kind"]?.integer ?? 0)
     }
     return all.filter { $0.kind < 2 && ($0.path + "/").hasPrefix(path + "/") }.map(\.path).sorted()

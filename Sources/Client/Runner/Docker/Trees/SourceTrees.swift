@@ -29,16 +29,20 @@ final class SourceTrees {
     if !task.treePlaces.isEmpty { active[ContainerRequest.name(task.id)] = (task, []) }
   }
 
+  /// Copies what the former container has at the places of the task's trees, and changes nothing of that container.
+  func takeOver(from former: KeptMounts.FormerContainer, for task: TaskSpecification, image: String) async throws {
+    for place in task.treePlaces {
+      let mount: TreeMount = TreeMount(place, of: task, image: image)
+      if mount.fills { try await inTurn(of: place) { [self] in try await takeOver(from: former, for: mount) } }
+    }
+  }
+
   /// Adds the mounts of the task's trees to `outcome`.
-  func provide(
-    for task: TaskSpecification, image: String, after former: KeptMounts.FormerContainer?,
-    to outcome: inout KeptMounts.Outcome
-  ) async throws {
+  func provide(for task: TaskSpecification, image: String, to outcome: inout KeptMounts.Outcome) async throws {
     for place in task.treePlaces {
       let mount: TreeMount = TreeMount(place, of: task, image: image)
       let (tree, remarks): (SourceTree, [String]) = try await inTurn(of: place) { [self] in
-        if let former, mount.fills { try await takeOver(from: former, for: mount) }
-        return try await provide(mount)
+        try await provide(mount)
       }
       outcome.mounts.append(
         TaskMount(source: tree.root, destination: place.destination, isReadOnly: place.kept.isReadOnly, mode: ""))
