@@ -461,7 +461,7 @@ struct AgentStart {
       NodeAttribute("cpu.arch", NomadVersion.architecture), NodeAttribute("kernel.name", "linux"),
       NodeAttribute("nomad.version", NomadVersion.client), GroupOrder.attribute,
       NodeAttribute.nomaddMarker, NodeAttribute("unique.hostname", HostSystem.name),
-      NodeAttribute(PushedImage.attribute, NomadVersion.architecture), VolumeOrder.companionsAttribute,
+      NodeAttribute(PushedImage.attribute, NomadVersion.architecture),
       VolumeOrder.probeAttribute, NodeAttribute.fetchesImages, NodeAttribute.keepsHistory, KeptPath.attribute,
       NodeAttribute(Node.nomaddVersionAttribute, ProgramVersion.own),
       NodeAttribute(RebootAbility.attribute, HostReboot.ability.rawValue),

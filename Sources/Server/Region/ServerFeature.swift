@@ -16,18 +16,14 @@ public enum ServerFeature: Sendable {
   case scalingHistory
   /// It keeps the stops and starts of an application apart from its releases.
   case releaseRecords
-  /// It stores the decisions about mirrored volumes, and as the leader it makes them.
-  case mirrors
   /// It records the launches of a `GroupSchedule`, and as the leader it makes them.
   case schedules
 
-  /// The oldest `RegionMachine.protocolVersion` that is released and has it. nomadd 0.2.0 has 7, and Nomad counts as 0.
+  /// The oldest `RegionMachine.protocolVersion` that a region may run and that has it. Nomad counts as 0.
   fileprivate var firstVersion: Int {
     switch self {
-    case .signedIdentities, .alerts, .orderedGroups, .preparedReleases, .reboots: 7
-    case .scalingHistory: 8
-    case .releaseRecords: 9
-    case .mirrors, .schedules: 10
+    case .signedIdentities, .alerts, .orderedGroups, .preparedReleases, .reboots: 10
+    case .scalingHistory, .releaseRecords, .schedules: 10
     }
   }
 }

@@ -102,7 +102,7 @@ def a_rehearsal_leaves_the_real_cluster_alone(site):
     site.real.run(f"iptables -t raw -I PREROUTING -s {site.spare.address} -d {site.real.address}")
     expect_in(site.spare.run(f"{site.rebuild} --rehearse"), "The cluster is back", "mailer stays stopped")
     # The slash makes it another address of the same repository.
-    expect_in(site.spare.run(f"{site.rebuild}/ --rehearse --yes"), "The cluster is back")
+    expect_in(site.spare.run(f"{site.rebuild}/ --rehearse"), "The cluster is back")
     expect_answers(site.spare)
     fetch = "nomad alloc exec -job shop timeout 3 wget -qO- http://{}:8080/db/a"
     expect("two" in site.spare.attempt(fetch.format(site.real.address))[1], False)

@@ -25,5 +25,5 @@ def test_saved_password(options):
         second.run(f"RESTIC_PASSWORD={MARK}correct-horse-battery restic --no-cache -r {marked}/{part} init")
     second.run("nomad var put kept value=precious")
     second.run(f"nomad volume backup enable -password-file {file} {marked}; nomad volume backup disable")
-    spare.run(f"RESTIC_PASSWORD=correct-horse-battery nomadd rebuild {marked} --rehearse --yes")
+    spare.run(f"RESTIC_PASSWORD=correct-horse-battery nomadd rebuild {marked} --rehearse")
     expect_in(spare.ask("nomad var get kept"), "precious")

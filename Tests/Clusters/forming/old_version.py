@@ -1,5 +1,6 @@
 """A running, secured cluster is upgraded from the programs of --old-bin, one agent at a time, while it takes writes and
-answers DNS. See .ci/gates/upgrade.
+answers DNS. Data and backups also open if they are older than any program that may run beside this one. See
+.ci/gates/upgrade.
 """
 import concurrent.futures
 import contextlib
@@ -124,7 +125,7 @@ def test_upgrade_from_an_old_version(options):
 
 @marks.root
 @marks.manual
-def test_old_backups_are_restored(options):
+def test_old_data_and_backups_open(options):
     if not options.old_bin:
         pytest.skip("name the directory of the old programs with --old-bin")
     site = Site(options, old_programs=options.old_bin)
@@ -136,6 +137,8 @@ def test_old_backups_are_restored(options):
         machine.run("apt install nomadd")
         expect_program(machine, "new")
     site.operator.await_cluster(site.servers, site.clients)
+    expect(site.operator.ask("nomad var get -item value kept").strip(), "precious")
+    expect(listing(site.directory("db")), content)
     site.operator.ask("nomad volume restore -name copy -node two db")
     expect(listing(site.directory("copy")), content)
     site.back_up("db")

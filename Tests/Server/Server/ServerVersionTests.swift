@@ -15,8 +15,8 @@ import Testing
   }
 
   @Test(arguments: [ServerFeature.signedIdentities, .alerts, .orderedGroups, .preparedReleases, .reboots])
-  func `the first release and this one have a feature that Nomad lacks`(feature: ServerFeature) throws {
-    let versions = [0, 7, RegionMachine.protocolVersion]
+  func `the oldest supported release and this one have a feature that Nomad lacks`(feature: ServerFeature) throws {
+    let versions = [0, 10, RegionMachine.protocolVersion]
     #expect(try versions.map { try entry(version: $0, alerts: nil).supports(feature) } == [false, true, true])
   }
 

@@ -48,7 +48,6 @@ import Workload
   private func addTarget(_ changes: JSONObject = [:]) throws {
     var attributes: JSONObject = ["kernel.name": "linux", "nomad.version": "2.0.5"]
     attributes[NodeAttribute.nomaddMarker.name] = "1"
-    attributes[VolumeOrder.probeAttribute.name] = "1"
     var node: JSONObject = [
       "ID": .string(Self.target), "SecretID": .string(Self.target), "Name": "other", "Datacenter": "dc1",
       "Status": "ready", "Attributes": .object(attributes), "NodeResources": Self.resources(memory: 4000),
@@ -74,7 +73,7 @@ import Workload
       (["NodeClass": "slow"], "node.class"), (["Drivers": [:]], "needs the driver"),
       (["NodeResources": Self.resources(memory: 2000)], "3000 MB of memory"),
       (["NodePool": "far"], "node pool"),
-      (["Attributes": ["nomadd.push": "1", "nomad.version": "2.0.5"]], "upgrade its nomadd"),
+      (["Attributes": ["nomad.version": "2.0.5"]], "runs Nomad's client"),
       (["HostVolumes": ["b": ["Name": "b", "Path": "/b"]]], "another volume named b"),
     ]
     for (changes, text) in cases {

@@ -46,7 +46,7 @@ public final class DataScenario: Scenario {
     let tasks = TaskLedger(simulation)
     for client in clients {
       client.plan.client?.attributes = [
-        NodeAttribute(PushedImage.attribute, Self.architecture), VolumeOrder.companionsAttribute,
+        NodeAttribute(PushedImage.attribute, Self.architecture),
         VolumeOrder.probeAttribute, GroupOrder.attribute,
       ]
       client.runner = VirtualRunner(client, tasks, in: simulation)

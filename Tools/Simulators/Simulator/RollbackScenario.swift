@@ -39,7 +39,7 @@ public final class RollbackScenario: Scenario, TaskObserver {
       return simulation.add(plan)
     }
     var plan: AgentPlan = ReleaseScenario.plan(ofHost: 3, servers: 3, plantedBug)
-    plan.client?.attributes += [.nomaddMarker, VolumeOrder.companionsAttribute]
+    plan.client?.attributes += [.nomaddMarker]
     host = simulation.add(plan)
     shop = ComposeShop(&simulation.random)
     configuration = "rollbacks: \(shop)"

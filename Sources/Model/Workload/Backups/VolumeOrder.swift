@@ -72,10 +72,8 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   /// For `mirror`: one for each of `volumes`.
   public var mirrorOrders: [MirrorOrder] = []
 
-  /// Marks a client that knows `probe`, and puts the chunks of a copy in order.
+  /// A leader of 0.3.0 moves volumes only between clients with this mark.
   public static let probeAttribute = NodeAttribute("nomadd.probes", "1")
-  /// Every client knows `companions`, but a leader that is not yet upgraded names them only to one with this mark.
-  public static let companionsAttribute = NodeAttribute("nomadd.volume_sets", "1")
 
   public init() {}
 

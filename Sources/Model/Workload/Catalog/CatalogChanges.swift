@@ -24,8 +24,6 @@ public struct CatalogChangesQuery: Record, Sendable {
 public struct CatalogChanges: Record, Sendable {
   /// False in the reply of a server that has taken the query for an ordinary one.
   public var isSupported = false
-  /// Equal to `isSupported`. Without it, a client that is not yet upgraded drops all peers of its private network.
-  public var supportsEdits = false
   /// Oldest first.
   public var edits: [Encoded<CatalogEdit>] = []
   public var shards: [Encoded<CatalogShard>] = []
@@ -37,7 +35,6 @@ public struct CatalogChanges: Record, Sendable {
   /// A reply of one of nomadd's servers.
   public init(edits: [Encoded<CatalogEdit>]) {
     isSupported = true
-    supportsEdits = true
     self.edits = edits
   }
 
@@ -49,7 +46,6 @@ public struct CatalogChanges: Record, Sendable {
     field("NomaddEdits", &edits, .omitEmpty)
     field("NomaddHasMore", &hasMore, .omitEmpty)
     field("NomaddShards", &shards, .omitEmpty)
-    field("NomaddSupportsEdits", &supportsEdits)
     field("NomaddSupportsShards", &isSupported)
   }
 }

@@ -22,7 +22,6 @@ extension Command {
     options: [
       Option("password-file", .string, "<file>", "Read the repository's password from this file."),
       Option("rehearse", help: "The real cluster still runs: let no job reach anything outside this host."),
-      Option("yes", help: "Has no effect, since a rehearsal asks nothing."),
       Option("skip", .strings, "<job>", "Leave this job stopped, as NAME or NAMESPACE/NAME. Repeatable."),
       Option("servers-only", help: "The clients have survived: restore only the state, and wait for them to join."),
       Option("snapshot", .string, "<id>", "The saved state to begin with. Default: the newest"),

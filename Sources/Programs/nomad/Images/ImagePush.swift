@@ -41,7 +41,6 @@ struct ImagePush {
         call.system.pause(1000 << attempt)
       }
     }
-    call.console.printHint("If 'nomad node status' shows a host with an older nomadd, upgrade it.")
     throw failure
   }
 

@@ -55,7 +55,7 @@ struct MirrorChoice {
 
   private static func address(of node: Node, _ core: ServerCore) throws(RequestError) -> IPAddress {
     guard node.attribute(VolumeMirror.attribute) != nil else {
-      throw .invalid("the agent of \(node.name) is too old for this; upgrade its nomadd")
+      throw .invalid("\(node.name) runs Nomad's client, which keeps no mirror; replace it with nomadd")
     }
     guard let address: IPAddress = node.mirrorAddress(core) else {
       throw .invalid("\(node.name) has no private address, and a mirror's traffic is not encrypted")

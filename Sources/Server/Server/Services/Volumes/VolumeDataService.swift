@@ -121,10 +121,6 @@ struct VolumeDataService: Service {
   private static func requireArbiter(_ core: ServerCore) throws(RequestError) {
     let voters: Int = core.region.raft.configuration.servers.count(where: \.isVoter)
     guard voters >= 3 else { throw .invalid("a mirror needs three servers to decide, and the cluster has \(voters)") }
-    guard
-      let old: ServerEntry = core.region.directory.local.first(where: { $0.status != .left && !$0.supports(.mirrors) })
-    else { return }
-    throw .invalid("the server \(old.gossipName) is too old for mirrors; upgrade its nomadd")
   }
 
   // MARK: Filling the queue

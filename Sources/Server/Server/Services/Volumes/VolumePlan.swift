@@ -84,7 +84,6 @@ struct VolumePlan {
     try self.init(alone: change, catalog, newID: newID, at: now)
     let state = catalog.state
     for id in change.companions { try add(id, to: change, catalog, at: now) }
-    try requireCurrentAgents(state)
     try planMirror(change, state)
     guard let withhold = steps.firstIndex(of: .withhold) else { return }
     try requireStoppableUsers(state)
@@ -93,17 +92,6 @@ struct VolumePlan {
     // The first spares a copy in vain. The second makes up for a release or a clean-up during a long copy.
     steps.insert(.pull, at: withhold)
     steps.insert(.pull, at: 0)
-  }
-
-  /// An older agent would mix up the chunks of a copy, and cannot probe.
-  private func requireCurrentAgents(_ state: StateStore) throws {
-    var ids: [NodeID?] = []
-    if steps.contains(.copy(.live)) { ids = [source, target.node] }
-    if steps.contains(.probeFromTarget) { ids = [target.node] }
-    for id in ids {
-      guard let node = id.flatMap(state.node), node.attribute(VolumeOrder.probeAttribute.name) == nil else { continue }
-      throw RequestError.invalid("the agent of \(node.name) is too old for this; upgrade its nomadd")
-    }
   }
 
   private mutating func add(_ id: String, to change: VolumeChange, _ catalog: BackupCatalog, at now: WallTime) throws {
@@ -264,9 +252,6 @@ struct VolumePlan {
     (target.config.bytes, target.config.bytesMin, target.config.bytesMax) = (
       capacity.bytes, capacity.bytesMin, capacity.bytesMax
     )
-    let node: Node = try Self.workingNode(change.nodeID.isEmpty ? target.config.nodeID : change.nodeID, catalog.state)
-    guard node.attribute(KeptPath.attribute.name) == nil else { return }
-    throw RequestError.invalid("the agent of \(node.name) is too old for this; upgrade its nomadd")
   }
 
   /// Has the restore recorded before anything else, so that another leader can finish it.
