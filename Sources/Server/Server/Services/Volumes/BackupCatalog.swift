@@ -24,17 +24,21 @@ struct BackupCatalog {
   /// Nil for an ID that is unknown. Throws if its record cannot be read.
   func history(of id: String) throws -> VolumeHistory? {
     let stored = try OwnTables.histories.row(id, in: state)
-    return history(of: id, stored: stored, current: state.hostVolumes.first { $0.config.id == id })
+    let known = history(of: id, stored: stored, current: state.hostVolumes.first { $0.config.id == id })
+    return known ?? (stored == nil && repository != nil ? histories().first { $0.id == id } : nil)
   }
 
   /// One for each dynamic volume, then those of static and deleted ones, and that of the state. Those that cannot be
-  /// read are left out, so that nothing overwrites them.
+  /// read are left out, so that nothing overwrites them. With a repository, a static volume that a job writes to has
+  /// one without being included.
   func histories() -> [VolumeHistory] {
     let (rows, unreadable) = OwnTables.histories.rows(in: state)
     let stored = Dictionary(rows.map { ($0.id, $0) }) { first, _ in first }
     let volumes = state.hostVolumes.filter { !unreadable.contains($0.config.id) }
     let others = Set(rows.map(\.id) + [VolumeHistory.stateID]).subtracting(volumes.map(\.config.id) + unreadable)
+    let statics = repository == nil ? [] : StaticVolumes.written(in: state, besides: rows)
     return volumes.compactMap { history(of: $0.config.id, stored: stored[$0.config.id], current: $0) }
+      + statics.filter { !unreadable.contains($0.id) }
       + others.sorted().compactMap { history(of: $0, stored: stored[$0], current: nil) }
   }
 

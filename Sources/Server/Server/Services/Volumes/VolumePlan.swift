@@ -181,13 +181,7 @@ struct VolumePlan {
     guard node.offeredVolumes[change.name]?.id == "" else {
       throw RequestError.invalid("\(node.name) has no host_volume \(change.name.quoted) in its configuration")
     }
-    var volume = HostVolume()
-    volume.config.id = change.volumeID
-    volume.config.name = change.name
-    volume.config.namespace = "default"
-    volume.config.nodeID = "\(node.id)"
-    volume.capabilities = [HostVolume.Capability()]
-    return VolumeHistory(volume, kind: .static)
+    return StaticVolumes.history(id: change.volumeID, name: change.name, on: node.id)
   }
 
   static func workingNode(_ id: String, _ state: StateStore) throws(RequestError) -> Node {
