@@ -12,6 +12,9 @@ extension APIRequest {
       .get, "/v1/var/*path", .rpc(.variablesRead, variable), "Shows a variable.",
       wrongMethodFailure: APIFailure("Invalid method", status: 400)),
     Route(.write, "/v1/var/*path?lock-renew", .rpc(.variablesRenewLock, setVariable), "Renews its lock."),
+    Route(
+      .write, "/v1/var/*path?removal", .rpc(.variablesApply, removal),
+      "For the removed `application`: `set-aside` keeps it for a week, `bring-back` and `erase` end that for all."),
     Route(.write, "/v1/var/*path", .rpc(.variablesApply, setVariable), "Sets it, or acquires or releases its lock."),
     Route(.delete, "/v1/var/*path", .rpc(.variablesApply, deleteVariable), "Deletes it."),
   ]
@@ -27,6 +30,14 @@ extension APIRequest {
   private func deleteVariable() throws(APIFailure) -> RouteAction {
     let index = try checkAndSetIndex()
     return try apply(index == nil ? .delete : .checkedDelete, VariableRecord(), index: index)
+  }
+
+  private func removal() throws(APIFailure) -> RouteAction {
+    guard let action = query.first("removal").flatMap(RemovalRequest.Action.init) else {
+      throw APIFailure("removal is set-aside, bring-back or erase", status: 400)
+    }
+    let request = RemovalRequest(action, of: query.first("application") ?? "", volumes: query.first("volumes") ?? "")
+    return try write(.variable(isDeletion: true), request.change(of: path))
   }
 
   /// Returns the value of `cas`; `nil` when the write is unconditional.

@@ -117,16 +117,18 @@ struct VolumeChanges {
     }
   }
 
-  /// Says how to bring back those of the deleted volumes that their hosts have set aside.
-  func offerUndo(ofDeleting ids: [String]) {
+  /// Says how to bring back those of the deleted volumes that their hosts have set aside. Returns false if none has.
+  @discardableResult
+  func offerUndo(ofDeleting ids: [String]) -> Bool {
     // Nomad's servers have no such list, and its clients set nothing aside.
     let kept: [VolumeHistoryView] = ((try? list().volumes) ?? []).filter {
       ids.contains($0.volume.id) && !$0.json.text("DeletedCopy").isEmpty
     }
-    guard let namespace: String = kept.first?.volume.namespace else { return }
+    guard let namespace: String = kept.first?.volume.namespace else { return false }
     let words: [String] = (namespace == "default" ? [] : ["-namespace", namespace]) + kept.map(\.volume.name)
     let command: String = "nomad volume restore " + words.map(\.shellQuoted).joined(separator: " ")
     call.console.print("For a week, '\(command)' brings the data back.".withoutControls())
+    return true
   }
 
   /// Returns when the servers have done what was to follow the volume's restore.

@@ -25,12 +25,14 @@ enum OwnTables {
   static let reboot = OwnTable<RebootRun>("reboot", read: .management, write: .leaderOrPurge)
   /// When a namespace was last deleted, by a digest of its name.
   static let deletions = OwnTable<PlainItems>("deleted/", read: .management, write: .leaderOrPurge)
+  /// See `RemovedSecrets`.
+  static let removedSecrets = OwnTable<PlainItems>("removed/", read: .management, write: .leaderOrPurge)
   /// Reserves the other paths for later versions.
   private static let others = OwnTable<PlainItems>("", read: .policy, write: .management)
 
   private static let rules = [
     repository.rule, histories.rule, images.rule, alerts.rule, replicationStops.rule, joinTokenUses.rule, bans.rule,
-    separation.rule, reboot.rule, deletions.rule, others.rule,
+    separation.rule, reboot.rule, deletions.rule, removedSecrets.rule, others.rule,
   ]
 
   /// Nil for a user's variable.

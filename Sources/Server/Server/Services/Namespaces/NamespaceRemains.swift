@@ -23,6 +23,7 @@ struct NamespaceRemains {
       // Nodes and servers keep logs, usage and the timeline until they expire. Reads begin at this time.
       let items: PlainItems = [Self.timeItem: "\(core.now.wall.unixMilliseconds)"]
       try OwnTables.deletions.write(items, id: Self.id(of: name), &core, &effects)
+      try RemovedSecrets(in: name, state).eraseAll(&core, &effects)
       for image in ImageCatalog(state, name).images {
         try OwnTables.images.delete(ImageCatalog.id(of: image), &core, &effects)
       }

@@ -53,12 +53,17 @@ struct VariableService {
     try query.require(.secrets)
     let request: VariableChange = try query.decoded()
     let posted = request.variable
-    let name = request.operation
-    guard let operation = VariableOperation(rawValue: name) else {
-      throw RequestError.invalid("unknown variable operation \(name.quoted)")
-    }
     let namespace = posted.key.namespace
     let key = ScopedName(posted.key.name, in: namespace.isEmpty ? query.namespace : namespace)
+    if let removal = RemovalRequest(request) {
+      try Self.check(key)
+      try RequestError.checkSize(removal.volumes.utf8.count, of: "the list of volumes", limit: 16 << 10)
+      return try RemovedSecrets(in: key.namespace, query.state)
+        .apply(removal, to: key.name, by: query, for: caller, &core, &effects)
+    }
+    guard let operation = VariableOperation(rawValue: request.operation) else {
+      throw RequestError.invalid("unknown variable operation \(request.operation.quoted)")
+    }
     try query.caller.require(operation.deletes ? .destroy : .write, onVariable: key)
     try Self.check(key)
     if "/\(key.name)".contains("//"), query.state.variable(key) == nil {

@@ -33,6 +33,7 @@ struct VolumeDataService: Service {
   mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     leadershipLost(&core, &effects)
     leadingSince = core.now.wall
+    if RemovedSecrets.exist(in: core.replica.state) { beginChecks(core) }
     // Even a state that knows of no move may have been restored from before one.
     guard BackupCatalog.isUsed(in: core.replica.state) || !core.replica.state.hostVolumes.isEmpty else { return }
     // The state may have been restored, and so be older than the repository.
@@ -172,6 +173,9 @@ struct VolumeDataService: Service {
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
     checkDue = core.now.instant + Self.checkInterval
+    do { try RemovedSecrets.expire(&core, &effects) } catch {
+      effects.log.log(.error, "nomad.volumes", "cannot erase removed secrets", ["error": RequestError(error).text])
+    }
     let catalog = BackupCatalog(core.replica.state)
     for history in OwnTables.histories.rows(in: catalog.state).rows { settle(history, catalog, &core, &effects) }
     let isReadOnly = catalog.isReadOnly(forRaftCluster: core.region.raft.cluster)
@@ -252,8 +256,10 @@ struct VolumeDataService: Service {
   private mutating func queueChanged(_ core: inout ServerCore) {
     core.volumeActivities = queue.activities
     mayAdvance = true
-    checkDue = checkDue ?? core.now.instant + Self.checkInterval
+    beginChecks(core)
   }
+
+  mutating func beginChecks(_ core: ServerCore) { checkDue = checkDue ?? core.now.instant + Self.checkInterval }
 
   // MARK: Running the queue
 
@@ -340,6 +346,16 @@ struct VolumeDataService: Service {
       entry.activity.failure = ""
       entry.activity.text = "It has made way for a restore, and is repeated later."
       schedule.handleInterruptedPrune(at: core.now.instant)
+    }
+    if case .running(let operation) = entry.stage, entry.activity.failure.isEmpty,
+      let deleted = operation.plan.undoneDeletion
+    {
+      do {
+        let secrets = RemovedSecrets(in: deleted.config.namespace, core.replica.state)
+        if let text = try secrets.bringBack(with: deleted, &core, &effects) { entry.activity.text += "\n" + text }
+      } catch {
+        entry.activity.failure = "the data is back, but not its secrets: \(RequestError(error).sentence)"
+      }
     }
     let activity = entry.activity
     let (action, id) = (entry.change.action.rawValue, entry.change.volumeID)

@@ -66,6 +66,8 @@ struct VolumePlan {
   var target: HostVolume
   /// The snapshot to restore, or the result of the last `backup`, `upload` or `measure`.
   var snapshot = VolumeSnapshot()
+  /// The deleted volume whose data a restore gives back to its jobs.
+  private(set) var undoneDeletion: HostVolume?
   /// The plans of the change's other volumes, which have the same nodes and take the steps of this one.
   private var companions: [VolumePlan] = []
 
@@ -141,6 +143,9 @@ struct VolumePlan {
       try change.formerCopy.isEmpty ? chooseSnapshot(change, catalog) : chooseCopy(change, catalog)
       try planRestore(change, catalog, newID: newID, at: now)
       if !change.formerCopy.isEmpty { steps.removeAll { $0 == .restore } }
+      let copied = FormerCopy(name: change.formerCopy)?.volumeID
+      let origin = catalog.histories().first { copied == nil ? $0.snapshots.contains(snapshot) : $0.id == copied }
+      if change.name.isEmpty, let origin, origin.kind == .deleted, !origin.isOrphaned { undoneDeletion = origin.volume }
     case (_, .deleted): throw RequestError.invalid("the volume has been deleted; 'nomad volume restore' brings it back")
     case (.backup, _):
       _ = try Self.workingNode(history.volume.config.nodeID, state)
