@@ -140,8 +140,11 @@ public struct ComposeConversion {
   public let job: String
   /// `nomad/jobs/NAME`.
   public let variablePath: String
+  public let wiring: VariableWiring
   public let secrets: [Secret]
   public let volumes: [Volume]
+  /// By the name of each of the `volumes` that the file declares, the name that Compose gives it in Docker.
+  public let composeVolumes: [String: String]
   public let mounts: [ComposeMount]
   /// By label, the source of each volume; see `ComposeRunning.sources`.
   public let sources: [String: String]

@@ -1,5 +1,3 @@
-import SavedText
-
 /// What tells one application from another. It can be read in a checkout that lacks the variables.
 public struct ComposeOutline {
   /// A reference to a variable.
@@ -56,14 +54,9 @@ public struct ComposeOutline {
 
   /// By name, what the lines of a file of variables say, for a comparison with another. References stay as they are.
   public static func assignments(in text: String) -> [String: Variable] {
-    var result: [String: Variable] = [:]
-    for line in text.withoutPadding.split(whereSeparator: \.isNewline) {
-      let (key, rest) = String(String(line).trimmed().trimmingPrefix("export ")).cut(at: "=")
-      guard let rest, key.first != "#" else { continue }
-      let value = String(rest[..<(rest.firstRange(of: " #")?.lowerBound ?? rest.endIndex)]).trimmed()
-        .filter { $0 != "\"" && $0 != "'" }
-      result[key.trimmed()] = Variable(name: key.trimmed(), value: value, isSet: true, isBlank: value.isEmpty)
-    }
-    return result
+    Dictionary(
+      uniqueKeysWithValues: EnvFile(text).values.map {
+        ($0, Variable(name: $0, value: $1, isSet: true, isBlank: $1.isEmpty))
+      })
   }
 }

@@ -144,7 +144,8 @@ def a_slip_in_another_checkout_changes_nothing(site):
             "echo SECRET_KEY=change-me >.env": "SECRET_KEY",
             "sed -i 's/data:.data/.\\/store:\\/data/' compose.yaml": "default--shop-data",
             "sed -i 's/\"..nginx.conf:[^ ]* //' compose.yaml": "front:/etc/nginx/nginx.conf",
-            "rm -rf .git; git init -q; git -c user.name=b -c user.email=b@b commit -qm b --allow-empty": "shop",
+            "rm -rf .git; git init -q; git -c user.name=b -c user.email=b@b commit -qm b --allow-empty; "
+            "echo SECRET_KEY=its-own >.env": "shop",
     }.items():
         output = site.run(f"git clone -q . ../slip; cd ../slip; {slip}; nomad deploy -name shop", 1)
         expect_in(output, f"add -lose {loss}")

@@ -62,7 +62,8 @@ import Testing
     arguments: [
       ("SITE", "a \"b\" 'c' $d ${e} \\n\n\r\tü #f\\", "web/web/SITE"), ("NEW", "1", "web/web/NEW"),
       ("LOG_LEVEL", "debug", "web/web/LEVEL"), ("DB_PASSWORD", "second-password", "web/web/DB_PASSWORD"),
-      ("SITE", nil, "web/web/SITE"), ("site", "other", "web/web/site"),
+      ("SITE", nil, "web/web/SITE"), ("site", "other", "web/web/site"), ("SITE", "", "web/web/SITE"),
+      ("NEW", "", "web/web/NEW"),
     ] as [(String, String?, String)])
   mutating func `a change outlasts deploys, and goes back with a rollback`(name: String, value: String?, slot: String)
     throws
@@ -98,11 +99,99 @@ import Testing
     arguments: [
       ("TAG", "2", "part of something"), ("HOST", "b.test", "part of something"), ("FIXED", "x", "Compose file sets"),
       ("COMPOSE_FILE", "x", "cannot be changed"), ("A B", "x", "cannot be changed"), ("GONE", nil, "no service has"),
-      ("DB_PASSWORD", nil, "refer to"),
+      ("DB_PASSWORD", nil, "needs a value"),
     ] as [(String, String?, String)])
   mutating func `a change that would not arrive is refused`(name: String, value: String?, text: String) {
     let error = #expect(throws: ClientError.self) { try change(name, to: value) }
     #expect(error?.text.contains(text) == true && cluster.versions.count == 1, "\(error?.text ?? "")")
+  }
+
+  private static let forms = """
+    services:
+      web:
+        image: web
+        environment:
+          PLAIN: ${A}
+          COLON: ${B:-b}
+          DASH: ${B-c}
+          C:
+          HIDDEN_PASSWORD: ${D:-development}
+          INSIDE: x-${E:-e}-y
+          DEMANDED: ${F:?}
+          NESTED: ${G:-${A}}
+    """
+  private static let values = "A=1\nB=2\nC=3\nD=4\nE=5\nF=6\nG=7\n"
+
+  /// `line` is what a checkout would write to the same end.
+  @Test(
+    arguments: [
+      ("A", "", "A="), ("A", nil, "A="), ("B", "", "B="), ("B", nil, ""), ("C", "", "C="), ("C", nil, ""),
+      ("D", "", "D="), ("D", nil, ""),
+    ] as [(String, String?, String)])
+  mutating func `a variable becomes empty, or gets its default again`(name: String, value: String?, line: String) throws
+  {
+    var fresh = self
+    fresh.cluster = ModelCluster()
+    try fresh.deploy(Self.values.replacing(try Regex("\(name)=."), with: line), compose: Self.forms)
+    cluster = ModelCluster()
+    try deploy(Self.values, compose: Self.forms)
+    let before = seen
+    try change(name, to: value)
+    #expect(seen == fresh.seen && seen != before)
+    var again = self
+    try again.change(name, to: EnvFile(Self.values).value(of: name))
+    #expect(again.seen == before)
+    let changed = cluster.versions[0].job.environmentSlots
+    for file in [Self.values, nil] {
+      #expect(try deploy(file, compose: Self.forms).losses.isEmpty && seen == fresh.seen)
+    }
+    #expect(cluster.versions[0].job.environmentSlots == changed)
+  }
+
+  @Test(arguments: ["E", "F", "G"]) mutating func `a variable that needs a value keeps it`(name: String) throws {
+    cluster = ModelCluster()
+    try deploy(Self.values, compose: Self.forms)
+    for value in ["", nil] { #expect(throws: ClientError.self) { try change(name, to: value) } }
+    #expect(cluster.versions.count == 1)
+  }
+
+  /// Whatever `nomad env` accepts must give the tasks what a deploy of the same value gives them.
+  @Test(
+    arguments: [
+      ("environment: ['X=${V}']", true), ("environment: {X: 'a${V}b${V}'}", true), ("command: [a, '-x=${V}']", true),
+      ("command: sh -c 'a ${V}'", true), ("labels: {a: '${V}'}", true), ("healthcheck: {test: [CMD, a, '${V}']}", true),
+      ("environment: {X: '${W}'}", false), ("command: a ${V}", false), ("environment: {X: '${V:+on}'}", false),
+      ("environment: ['${V}=1']", false), ("user: '${V}'", false), ("healthcheck: {test: [CMD, '${V}']}", false),
+      ("profiles: ['${V}']", false), ("build: {context: ., args: [V]}", false), ("hostname: '${W}'", false),
+      ("healthcheck: {test: 'a $${Y}'}", false), ("labels: {traefik.enable: '${V}'}", false),
+    ])
+  mutating func `a variable is settable only where the job can take any value`(line: String, isSettable: Bool) throws {
+    let own = line.hasPrefix("environment") ? "" : "environment: {Y: '${V}'}"
+    let compose = "services:\n  web:\n    image: web\n    \(line)\n    \(own)\n  db: {image: db}"
+    cluster = ModelCluster()
+    try deploy("V=one\nW=w-${V}\n", shell: ["COMPOSE_PROFILES": "one"], compose: compose)
+    guard isSettable else {
+      let error = #expect(throws: ClientError.self) { try change("V", to: "two words") }
+      #expect(error?.text.contains("part of something") == true, "\(error?.text ?? "")")
+      return
+    }
+    var fresh = self
+    fresh.cluster = ModelCluster()
+    try fresh.deploy("V=two words\n", compose: compose)
+    try change("V", to: "two words")
+    func filled(_ one: Self) -> String {
+      SecretReferences.filling(one.cluster.versions[0].job.json["TaskGroups"]?.text() ?? "") {
+        one.cluster.secrets[$0] ?? "missing"
+      }
+    }
+    #expect(seen == fresh.seen && !filled(self).contains(/\bone\b/))
+  }
+
+  @Test mutating func `a mounted file of variables gets a value in single quotes`() throws {
+    cluster = ModelCluster()
+    try deploy("KEY=a\n", compose: "services: {web: {image: web, volumes: ['./.env:/app/.env:ro']}}")
+    try change("KEY", to: "b$c")
+    #expect(SecretReferences.items(of: cluster.versions[0].job).map { cluster.secrets[$0] } == ["KEY='b$c'\n"])
   }
 
   @Test mutating func `without an env_file, a new variable reaches nothing`() throws {
@@ -128,10 +217,18 @@ import Testing
 
   @Test func `only the variable's own lines change`() {
     let text = "A='1\nB=2' B=3 # note\r\n# B=4\nexport B = \"x\\\"\ny\"\nC"
-    #expect(EnvFile(text).names == ["A", "B", "B", "C"] && EnvFile(text).value(of: "B") == "x\"\ny")
+    #expect(EnvFile(text).values == ["A": "1\nB=2", "B": "x\"\ny", "C": ""])
     #expect(
       EnvFile(text).setting(["E": "e", "A": nil, "D": "d", "B": "5"])
-        == " B=\"5\" # note\r\n# B=4\nB=\"5\"\nC\nD=\"d\"\nE=\"e\"\n")
-    #expect(EnvFile(text).setting("B", to: "5") == "A='1\nB=2' B=\"5\" # note\r\n# B=4\nB=\"5\"\nC")
+        == " B='5' # note\r\n# B=4\nexport B=5\nC\nD=d\nE=e\n")
+    #expect(EnvFile("\u{FEFF}A=\r\nB= # c\n").setting(["A": "", "B": "b"]) == "\u{FEFF}A=\r\nB=b\n")
+  }
+
+  @Test func `any value is read back as it was written`() {
+    let signs = ["", "a", " ", "#", "$", "'", "\"", "\\", "\n", "\r", "{", "\u{301}"]
+    for value in signs.flatMap({ a in signs.flatMap { b in signs.map { a + b + $0 } } }) {
+      let text = EnvFile("A=1 # note\nB=2\n").setting(["A": value, "C": value])
+      #expect(EnvFile(text).values == ["A": value, "B": "2", "C": value], "\(text.debugDescription)")
+    }
   }
 }

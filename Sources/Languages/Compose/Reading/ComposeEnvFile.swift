@@ -11,7 +11,15 @@ struct ComposeEnvFile {
     case template(String)
   }
 
-  typealias Assignment = (name: String, value: Value, place: ComposePlace)
+  struct Assignment {
+    let name: String
+    let value: Value
+    let place: ComposePlace
+    /// In the file's text, with any `export` before it, and without the comment after it.
+    let range: Range<String.Index>
+    let nameStart: String.Index
+  }
+
   private typealias Scalars = Substring.UnicodeScalarView
 
   private var rest: Scalars
@@ -20,6 +28,7 @@ struct ComposeEnvFile {
   /// `isRaw` is `format: raw`, in which all that follows `=` is the value.
   static func assignments(in text: String, of file: ComposePlace, isRaw: Bool) throws -> [Assignment] {
     var reader = Self(rest: text[...].unicodeScalars, place: file)
+    if reader.rest.first == "\u{FEFF}" { reader.rest = reader.rest.dropFirst() }
     var result: [Assignment] = []
     while try reader.skipComments() {
       result.append(try isRaw ? reader.rawAssignment() : reader.assignment(mayStandAlone: true))
@@ -79,32 +88,42 @@ struct ComposeEnvFile {
     let name = line.prefix { $0 != "=" }
     guard !name.isEmpty, !name.contains(where: Self.isBlank) else { throw noAssignment }
     let value = line[name.endIndex...]
-    return (String(name), value.isEmpty ? .inherited : .literal(String(value.dropFirst())), place)
+    return Assignment(
+      name: String(name), value: value.isEmpty ? .inherited : .literal(String(value.dropFirst())), place: place,
+      range: line.startIndex..<line.endIndex, nameStart: line.startIndex)
   }
 
   private mutating func assignment(mayStandAlone: Bool) throws -> Assignment {
-    let start = place
+    let (start, line) = (rest.startIndex, place)
     if rest.starts(with: "export".unicodeScalars), rest.dropFirst(6).first.map(Self.isBlank) == true {
       rest = rest.dropFirst(6).drop(while: Self.isBlank)
     }
-    let name = String(
-      take { "_.-[]".unicodeScalars.contains($0) || $0.properties.isAlphabetic || $0.properties.numericType != nil })
+    let name = take {
+      "_.-[]".unicodeScalars.contains($0) || $0.properties.isAlphabetic || $0.properties.numericType != nil
+    }
+    func assignment(_ value: Value, end: String.Index) -> Assignment {
+      Assignment(name: String(name), value: value, place: line, range: start..<end, nameStart: name.startIndex)
+    }
     _ = take(while: Self.isBlank)
     guard !name.isEmpty, rest.first == "=" || rest.first == ":" else {
       guard mayStandAlone else { throw strayQuote }
       guard !name.isEmpty, rest.isEmpty || rest.first == "\n" else { throw noAssignment }
-      return (name, .inherited, start)
+      return assignment(.inherited, end: name.endIndex)
     }
-    rest = rest.dropFirst().drop(while: Self.isBlank)
-    if rest.first == "'" { return (name, .literal(try quoted()), start) }
-    if rest.first == "\"" { return (name, .template(try quoted()), start) }
-    let line = try restOfLine()
+    rest = rest.dropFirst()
+    let afterSign = rest.startIndex
+    rest = rest.drop(while: Self.isBlank)
+    if let quote = rest.first, quote == "'" || quote == "\"" {
+      let text = try quoted()
+      return assignment(quote == "'" ? .literal(text) : .template(text), end: rest.startIndex)
+    }
     var last: Unicode.Scalar = "="
-    let value = line.prefix { next in
+    var value = try restOfLine().prefix { next in
       defer { last = next }
       return next != "#" || last != " "
     }
-    return (name, .template(String(value).trimmed(Self.isBlank)), start)
+    while value.last.map(Self.isBlank) == true { value = value.dropLast() }
+    return assignment(.template(String(value)), end: value.isEmpty ? afterSign : value.endIndex)
   }
 
   /// Reads a value in quotes, which may go on in further lines. In double quotes, `\$` is returned as `$$`.

@@ -62,9 +62,9 @@ extension ComposeKey {
     rows("networks.*.enable_ipv6", omitted, ["false": .moot]),
     rows("networks.*.driver_opts networks.*.labels volumes.*.labels", omitted),
     rows("networks.*.ipam", omitted, inner: "driver config options"),
-    rows("volumes.*.name", remark: "A note says that the volume is the application's own."),
+    rows("volumes.*.name", remark: "A deploy offers to copy Docker's volume of that name, or to share another's."),
     rows(
-      "volumes.*.external", .refused("Remove it. The volume is the application's own, and a new one starts empty."),
+      "volumes.*.external", .refused("Remove it, and give the volume its name. A deploy offers to copy or share it."),
       ["false": .moot], inner: "name"),
     rows("volumes.*.driver", .refused("Remove it, for a directory on one host."), ["local": .moot]),
     rows("volumes.*.driver_opts", .refused("Remove it, for a directory on one host.")),

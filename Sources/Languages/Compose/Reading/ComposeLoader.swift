@@ -10,6 +10,22 @@ struct ComposeProject {
   let variables: ComposeVariables
   /// See `ComposeConversion.files`.
   let files: [String]
+  /// By absolute path.
+  let variableFiles: [String: VariableFile]
+  /// Whether a `.env` in the host's `directory` is read, or would be.
+  let readsUsualVariables: Bool
+  /// By service, the names in its `environment` that have no value, and whose variables are not set.
+  let unsetEntries: [String: [String]]
+  /// The references that have chosen the project's name, its files and its services.
+  let choices: [TracedText.Reference]
+
+  /// `.env` or an `env_file`.
+  struct VariableFile {
+    var names: [String] = []
+    var isRaw: Bool = false
+    /// The services that have it as an `env_file`.
+    var readers: Set<String> = []
+  }
 }
 
 /// Reads Compose files, with their variables, overrides, `include`, `extends` and profiles.
@@ -21,6 +37,11 @@ struct ComposeLoader {
   /// The folders whose variables have been read.
   private var projectFolders: Set<String> = []
   private var filesRead: [String] = []
+  /// See `ComposeProject` for these four.
+  private var variableFiles: [String: ComposeProject.VariableFile] = [:]
+  private var readsUsualVariables: Bool = false
+  private var unsetEntries: [String: [String]] = [:]
+  private var choices: [TracedText.Reference] = []
   /// By path, the services of the files that `extends` has named, for the variables that hold now.
   private var parents: [String: ComposeMembers] = [:]
   private var budget: ComposeBudget { variables.budget }
@@ -97,11 +118,14 @@ struct ComposeLoader {
         let chooser = variables.isRemembered("COMPOSE_PROFILES") ? "COMPOSE_PROFILES" : profile.rememberedSource
         if let chooser { throw ComposeError(remembered: chooser, chooses: "the service \(name)", at: profile.place) }
       }
-      try completeEnvironment(of: service)
+      try completeEnvironment(of: service, named: name)
       services.append((name, service))
     }
     try ComposeConsistency.check(services, in: root, budget)
-    return ComposeProject(name: name, root: root, services: services, variables: variables, files: filesRead.distinct)
+    return ComposeProject(
+      name: name, root: root, services: services, variables: variables, files: filesRead.distinct,
+      variableFiles: variableFiles, readsUsualVariables: readsUsualVariables, unsetEntries: unsetEntries,
+      choices: choices)
   }
 
   // MARK: Compose's own variables
@@ -145,7 +169,9 @@ struct ComposeLoader {
     guard others.isEmpty else {
       return try addVariables(from: others.map { host.absolute($0, from: host.directory) }, for: nil)
     }
-    if !isDisabled { try addVariables(from: usualVariables(in: folder), for: nil) }
+    guard !isDisabled else { return }
+    if folder == host.directory { readsUsualVariables = true }
+    try addVariables(from: usualVariables(in: folder), for: nil)
   }
 
   /// The folder's `.env`, if it has or had one. A folder of that name is a Python environment.
@@ -222,6 +248,8 @@ struct ComposeLoader {
     let roots = try parse(path, base: base, for: user, budget)
     for root in roots {
       try variables.expand(root, &notes)
+      let choosers = (root.peek("services")?.members ?? []).flatMap { [$1.peek("extends"), $1.peek("profiles")] }
+      choices += (choosers + [root.peek("include")]).flatMap { $0?.references ?? [] }
       try ComposeShape.file.widen(root, name: ComposeShape.fileName)
       if let services = root.peek("services"), !services.isReset {
         guard case .map = services.content else { throw services.expected("a map of services") }
@@ -322,12 +350,14 @@ struct ComposeLoader {
     let file = ComposePlace(file: host.relative(path), base: path.parentFolder)
     let substitute = host.substitute(for: path)
     try budget.spend(bytes: substitute?.utf8.count ?? 0, at: user?.place)
-    let content =
-      try substitute.map { String($0.trimmingPrefix(String.byteOrderMark)) } ?? text(path, for: user, budget)
+    let content = try substitute ?? text(path, for: user, budget)
     let format = user?.peek("format")
     if let format, format.text != "raw" { throw ComposeError("Write raw, or remove it.", at: format.place) }
     format?.markUsed()
-    return (try ComposeEnvFile.assignments(in: content, of: file, isRaw: format != nil), substitute != nil)
+    let assignments = try ComposeEnvFile.assignments(in: content, of: file, isRaw: format != nil)
+    variableFiles[path, default: .init()].names = assignments.map(\.name)
+    if format != nil { variableFiles[path]?.isRaw = true }
+    return (assignments, substitute != nil)
   }
 
   private mutating func addVariables(from paths: [String], for user: ComposeValue?) throws {
@@ -339,20 +369,23 @@ struct ComposeLoader {
   private mutating func passing(_ name: String, _ value: ComposeValue) -> ComposeValue {
     guard value.text == nil else { return value }
     variables.passed.append((name, variables.values[name] ?? ""))
-    guard let traced = variables.traced(name) else { return value }
+    guard var traced = variables.traced(name) else { return value }
+    traced.references.append(.init(passing: name, at: value.place))
     let result = ComposeValue(traced, at: value.place)
     result.tracedName = value.tracedName
     return result
   }
 
-  private mutating func completeEnvironment(of service: ComposeValue) throws {
+  private mutating func completeEnvironment(of service: ComposeValue, named serviceName: String) throws {
     let own = (service.peek("environment")?.members ?? []).map { ($0.name, passing($0.name, $0.value)) }
     var files: [ComposeVariables.File] = []
     for entry in service["env_file"]?.elements ?? [] {
       let file = try path(entry["path"] ?? entry)
       if entry["required"]?.isTrue == false, host.entry(file) == .missing, host.remembered(file) == nil { continue }
       files.append(try readVariables(file, for: entry))
+      variableFiles[file]?.readers.insert(serviceName)
     }
+    unsetEntries[serviceName] = own.filter { $0.1.text == nil }.map(\.0)
     var all = try variables.members(of: files, beside: own, &notes)
     for (name, value) in own { all[name] = value }
     service.set("environment", ComposeValue(.map(all.all.filter { $0.value.text != nil }), at: service.place))

@@ -45,6 +45,16 @@ final class ComposeValue {
     set { (content, trace) = (.text(newValue.text), newValue) }
   }
 
+  /// Those of its text, or of all texts inside it.
+  var references: [TracedText.Reference] {
+    switch content {
+    case .null: []
+    case .text: trace?.references ?? []
+    case .list(let elements): elements.flatMap(\.references)
+    case .map(let members): members.flatMap(\.value.references)
+    }
+  }
+
   func copy() -> ComposeValue {
     let result = ComposeValue(content, at: place)
     (result.trace, result.rememberedSource, result.kind) = (trace, rememberedSource, kind)

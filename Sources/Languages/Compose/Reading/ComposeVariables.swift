@@ -24,6 +24,7 @@ struct ComposeVariables {
   private var lines: [String: Binding] = [:]
   /// The first variables of the shell and of a remembered file that the text which is being expanded has read.
   private var read: (shell: String?, memory: String?)
+  private var isReadingFiles: Bool = false
   let budget = ComposeBudget()
   private static let depthMax = 32
 
@@ -103,7 +104,8 @@ struct ComposeVariables {
         result.append(try resolve(rest[..<end].dropFirst(), at: place, &notes, depth: depth + 1))
         rest = rest[end...].dropFirst()
       } else if case let name = Self.name(in: rest), !name.isEmpty {
-        result.append(try resolve(name, at: place, &notes, depth: depth + 1))
+        let isInWord = text[..<start].last?.isAlphanumeric == true
+        result.append(try resolve(name, isInWord: isInWord, at: place, &notes, depth: depth + 1))
         rest = rest[name.endIndex...]
       } else {
         if rest.first == Self.dollar { rest.removeFirst() }
@@ -134,33 +136,51 @@ struct ComposeVariables {
   }
 
   /// `reference` is what stands between the braces.
-  private mutating func resolve(_ reference: Bytes, at place: ComposePlace, _ notes: inout ComposeNotes, depth: Int)
-    throws -> TracedText
-  {
+  private mutating func resolve(
+    _ reference: Bytes, isInWord: Bool = false, at place: ComposePlace, _ notes: inout ComposeNotes, depth: Int
+  ) throws -> TracedText {
     let spelling = Self.name(in: reference)
     guard !spelling.isEmpty else { throw Self.malformed(at: place) }
     let name = String(decoding: spelling, as: UTF8.self)
     var rest = reference[spelling.endIndex...]
     var value = try lookUp(name, at: place)
-    if rest.first == UInt8(ascii: ":") {
+    var trace = TracedText.Reference(name: name, place: place, ifEmpty: "", isFilled: value?.isEmpty == false)
+    (trace.isInFileOfVariables, trace.isInWord) = (isReadingFiles, isInWord)
+    // A value may be empty because it has been cut, which a default must not hide.
+    let inner = value?.isEmpty == true ? value?.references ?? [] : []
+    let hasColon = rest.first == UInt8(ascii: ":")
+    if hasColon {
       rest.removeFirst()
       guard !rest.isEmpty else { throw Self.malformed(at: place) }
       if value?.isEmpty == true { value = nil }
     }
     switch rest.popFirst().map(Unicode.Scalar.init) {
-    case nil: if value == nil { notes.add("The variable \(name) is not set, so it is empty.", at: place) }
-    case "-": if value == nil { value = try expand(rest, at: place, &notes, depth: depth).named(name, isDefault: true) }
+    case nil:
+      guard value == nil else { break }
+      trace.isMissing = true
+      // What looks like a name may be the rest of a password.
+      let subject = isReadingFiles || isInWord ? "The variable after the $" : "The variable \(name)"
+      notes.add("\(subject) is not set, so it is empty.", at: place)
+    case "-":
+      trace.ifUnset = rest.contains(Self.dollar) ? nil : String(decoding: rest, as: UTF8.self)
+      if hasColon || trace.ifUnset == nil { trace.ifEmpty = trace.ifUnset }
+      if value == nil { value = try expand(rest, at: place, &notes, depth: depth).named(name, isDefault: true) }
     case "+":
       passed.append((name, value?.text ?? ""))
-      return value == nil ? TracedText() : try expand(rest, at: place, &notes, depth: depth)
+      var result = value == nil ? TracedText() : try expand(rest, at: place, &notes, depth: depth)
+      result.references += [TracedText.Reference(name: name, place: place)] + (value?.references ?? [])
+      return result
     case "?":
+      if hasColon { trace.ifEmpty = nil }
       guard value == nil else { break }
       throw ComposeError("Set \(name), as in .env. \(String(decoding: rest, as: UTF8.self))".trimmed(), at: place)
     default: throw Self.malformed(at: place)
     }
     try budget.spend(values: value == nil ? 1 : 0, bytes: rest.isEmpty ? 0 : value?.weight ?? 0, at: place)
-    uses.append((name, value?.text ?? ""))
-    return value ?? TracedText()
+    var result = value ?? TracedText()
+    uses.append((name, result.text))
+    result.references += (hasColon ? inner : []) + [trace]
+    return result
   }
 
   // MARK: Files of variables
@@ -187,12 +207,15 @@ struct ComposeVariables {
 
   private mutating func evaluate(_ files: [File], _ notes: inout ComposeNotes) throws -> ComposeMembers {
     var members = ComposeMembers()
+    isReadingFiles = true
+    defer { isReadingFiles = false }
     for (assignments, isRemembered) in files {
-      for (name, given, place) in assignments {
+      for line in assignments {
+        let (name, place) = (line.name, line.place)
         read = (nil, nil)
         try budget.spend(values: 1, at: place)
         let value: TracedText? =
-          switch given {
+          switch line.value {
           case .inherited: try lookUp(name, at: place)
           case .literal(let text): TracedText(text)
           case .template(let text): try expand(text[...].utf8, at: place, &notes)

@@ -99,11 +99,7 @@ extension ComposeConverter {
     }
     declared["name"]?.dismiss()
     if declared.peek("driver")?.text == "local" { declared["driver"]?.dismiss() }
-    note("This volume is the application's own. What Docker has under its name is not copied.", at: declared)
     let volume = mount(source, at: target, isReadOnly, for: service)
-    if let given = declared.peek("name"), let text = given.text {
-      note("The name \(text) is not used. The data is in \(name(of: volume)), which its key decides.", at: given)
-    }
     let wantsCopy = entry["volume"]?["nocopy"]?.isTrue != true && !Self.options(of: entry).contains("nocopy")
     guard wantsCopy, !isReadOnly, service.count > 0 else { return }
     if volume.isSeeded {

@@ -107,22 +107,35 @@ final class ComposeConverter {
       body.block("meta") { $0.set("nomadd_network", "closed") }
       body.append(groups)
     }
+    let survey = try VariableSurvey(self)
+    // Compose goes on with a warning, and so does a conversion that releases nothing.
+    if host.running != nil, let error = survey.mutilation { throw error }
     let text = job.text
     if host.running == nil { noteComposedText(in: text) }
     let active = Set(project.services.map(\.name))
     let unpulled = services.filter { $0["build"] == nil && $0["pull_policy"]?.text == "never" }
     return ComposeConversion(
-      name: project.name, job: text, variablePath: variablePath,
+      name: project.name, job: text, variablePath: variablePath, wiring: survey.wiring,
       secrets: secrets.items.map {
         .init(name: $0.name, value: $0.value, isPassword: $0.isPassword, readers: $0.readers.sorted())
       },
       volumes: volumes.map {
         .init(name: name(of: $0), specification: $0.specification(named: name(of: $0)).text)
-      }, mounts: mounts, sources: Dictionary(uniqueKeysWithValues: volumes.map { ($0.label, $0.source) }),
+      }, composeVolumes: composeVolumes, mounts: mounts,
+      sources: Dictionary(uniqueKeysWithValues: volumes.map { ($0.label, $0.source) }),
       hosts: hosts, builds: builds, routes: routes.distinct, notes: notes.lines,
       files: project.files, outsideFiles: fence.outsideFiles.sorted(), secretFiles: secretFiles.sorted(),
       inactiveServices: (project.root.peek("services")?.members ?? []).map(\.name).filter { !active.contains($0) },
       localImages: unpulled.map(\.image))
+  }
+
+  private var composeVolumes: [String: String] {
+    var names: [String: String] = [:]
+    for (key, declared) in project.root.peek("volumes")?.members ?? [] {
+      guard let volume = volumesBySource[key] else { continue }
+      names[name(of: volume)] = declared.peek("name")?.text ?? project.name + "_" + key
+    }
+    return names
   }
 
   /// A release keeps all bytes, but the language of a job file cannot.

@@ -264,15 +264,22 @@ final class ComposeSecrets {
       if isPassword { items[index].isPassword = true }
       return index
     }
-    func spelled(_ text: String) -> String {
-      let name = text.nameParts.joined(separator: "_").uppercased()
-      return JobText.isIdentifier(name) ? name : "SECRET_" + name
-    }
-    var name = spelled(source)
-    if takenNames.contains(name) { name = spelled(service + "_" + source).unlike(takenNames, separator: "_") }
+    var name = Self.spelled(source)
+    if takenNames.contains(name) { name = Self.spelled(service + "_" + source).unlike(takenNames, separator: "_") }
     takenNames.insert(name)
     positions[identity] = items.count
     items.append(Item(name: name, value: value, key: key(name, value), isPassword: isPassword, readers: [service]))
     return items.count - 1
+  }
+
+  /// The name of the item that `store` has made; nil if it has made none.
+  func name(of value: String, storedAs source: String) -> String? {
+    positions[Array(source.utf8) + [0] + value.utf8].map { items[$0].name }
+  }
+
+  /// The name that an item gets from its source, unless that is taken.
+  static func spelled(_ source: String) -> String {
+    let name = source.nameParts.joined(separator: "_").uppercased()
+    return JobText.isIdentifier(name) ? name : "SECRET_" + name
   }
 }

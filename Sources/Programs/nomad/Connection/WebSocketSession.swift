@@ -25,6 +25,8 @@ enum WebSocketInput {
   case stream
   /// Raw mode: each key is forwarded as it is typed, including Ctrl-C.
   case keys
+  /// Standard input is not read. A `tick` comes whenever there is room to send, until one gets no message.
+  case generated
 }
 
 /// Runs a WebSocket session until either side closes it.
@@ -67,7 +69,8 @@ func runWebSocketOverTCP(
   }
   try withRawTerminal(input == .keys) { () throws(TransportError) in
     try send(handle(.connected) ?? [])
-    var isReading = input != .none
+    var isReading = input == .stream || input == .keys
+    var isGenerating = input == .generated
     while try handleMessages() {
       // Send only if the socket is writable. Blocking here could deadlock with a program whose output is not being
       // read.
@@ -76,9 +79,10 @@ func runWebSocketOverTCP(
       let socketEvents = Int16(isWritable ? POLLIN : POLLIN | POLLOUT)
       var events = [pollfd(fd: connection.descriptor, events: socketEvents, revents: 0)]
       if isReading, isWritable { events.append(pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)) }
-      guard unsafe poll(&events, nfds_t(events.count), 1000) > 0 else {
+      guard unsafe poll(&events, nfds_t(events.count), isGenerating && isWritable ? 0 : 1000) > 0 else {
         guard isWritable else { continue }
         guard let answer = handle(.tick) else { return }
+        if answer.isEmpty { isGenerating = false }
         try send(answer)
         continue
       }

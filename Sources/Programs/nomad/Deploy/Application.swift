@@ -53,6 +53,10 @@ struct Application {
   private(set) var overruledVariables: [String] = [], lostEdits: [String] = []
   /// See `ApplicationCopy.sharing`.
   var sharing: DeployLoss?
+  /// The new volumes that would lack data which Compose gives the services; see `ComposeVolumes`.
+  var namesakes: [DeployLoss] = []
+  /// Those that get such data, and the plan's rows for them and for the shared ones.
+  var copies: [VolumeCopy] = [], volumeChanges: [DeployPlan.Change] = []
   /// See `ComposeConversion` for these three.
   private(set) var inactiveServices: [String] = [], secretFiles: [String] = [], localImages: [String] = []
   /// See `FileClaims`.
@@ -188,16 +192,8 @@ struct Application {
     (inputs.uncommitted.claims, lostFiles) = (claims.claims, claims.losses)
     blankedSecrets = (secrets.dropped + secrets.replaced).isEmpty ? [] : (blankedSecrets + claims.blanked).sorted()
     try secrets.makeRoom(among: running.versions)
-    let probe: WiringProbe = WiringProbe(
-      conversion: conversion, job: job, items: secrets.chosen, texts: texts.filter { variableFiles.contains($0.key) },
-      host: host
-    ) { host in
-      let marked: ComposeConversion = try .convert(given, name: running.name, hosts: hosts ?? [], on: host)
-      return (marked, try workplace.parse(marked.job))
-    }
-    let wiring: VariableWiring = probe.wiring(referenced: Set(used.map(\.name).filter { !$0.hasPrefix("COMPOSE_") }))
-    try edited.requireMereValues(wiring)
-    inputs.uncommitted.wiring = wiring
+    try edited.requireMereValues(conversion.wiring)
+    inputs.uncommitted.wiring = conversion.wiring
     inputs.uncommitted.edits = edited.edits
     overruledVariables = edited.overruled
     lostEdits = edited.lost
@@ -220,6 +216,7 @@ struct Application {
     (inputs.hosts, origin.hosts, mounts) = (conversion.hosts, conversion.hosts, conversion.mounts)
     origin.mounts = Set(mounts)
     sources = conversion.sources
+    inputs.composeVolumes = conversion.composeVolumes
   }
 
   /// Whether the job has the file that is spelled as this source.

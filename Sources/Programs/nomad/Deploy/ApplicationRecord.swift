@@ -59,6 +59,8 @@ struct ApplicationRecord {
     var imageVolumes: [String: [String]] = [:]
     /// The hashes of the notes that were shown.
     var notes: [String] = []
+    /// See `ComposeConversion.composeVolumes`.
+    var composeVolumes: [String: String] = [:]
   }
 
   var inputs = Inputs()
@@ -80,6 +82,10 @@ struct ApplicationRecord {
   /// The items as they were read, unpacked.
   private let former: [String: String]
 
+  /// The item that names the volumes into which a deploy is copying. It stands beside `items`, which never have it.
+  static let copyingItem: String = "copying"
+  var unfinishedCopies: [String] { (variable.items[Self.copyingItem] ?? "").split(separator: "\n").map(String.init) }
+
   /// The only item of a record that would not fit into a variable: its items as JSON, with gzip and Base64.
   private static let packedItem = "packed"
   private static let unpackedBytesMax = 4 << 20
@@ -93,18 +99,25 @@ struct ApplicationRecord {
   /// The request that lists the records of a namespace.
   static let listing: (path: String, query: [Parameter]) = ("/v1/vars", [("prefix", DeployRecordPath.prefix)])
 
-  /// The volumes that other applications have recorded, whether or not they still have a job. A token sees only the
-  /// records that it may read. `isWanted` gets the path of each record.
-  static func volumes(ofOthersThan job: String, _ client: APIClient, where isWanted: (String) -> Bool = { _ in true })
-    throws -> Set<String>
+  /// The records of other applications, whether or not they still have a job. A token sees only those that it may
+  /// read. `isWanted` gets the path of each record.
+  static func all(otherThan job: String, _ client: APIClient, where isWanted: (String) -> Bool = { _ in true }) throws
+    -> [Self]
   {
     do {
       let paths: [String] = try client.list(listing.path, listing.query, of: VariableView.self).map(\.path)
       let others: [String] = paths.filter { $0 != DeployRecordPath.of(job) && isWanted($0) }
-      return Set(try others.flatMap { Self(try GuardedVariable(reading: $0, client)).volumes })
+      return try others.map { Self(try GuardedVariable(reading: $0, client)) }
     } catch let error as ClientError where error.isPermissionDenied {
       return []
     }
+  }
+
+  /// The volumes that those have recorded.
+  static func volumes(ofOthersThan job: String, _ client: APIClient, where isWanted: (String) -> Bool = { _ in true })
+    throws -> Set<String>
+  {
+    Set(try all(otherThan: job, client, where: isWanted).flatMap(\.volumes))
   }
 
   init(_ stored: GuardedVariable) {
@@ -125,7 +138,7 @@ struct ApplicationRecord {
     inputs = Inputs(
       paths: lines(items["paths"]), hosts: lines(items["hosts"]), uncommitted: latest,
       repository: items["repository", default: ""], digests: map("image:"),
-      imageVolumes: map("declares:").mapValues(lines), notes: lines(items["notes"]))
+      imageVolumes: map("declares:").mapValues(lines), notes: lines(items["notes"]), composeVolumes: map("compose:"))
     recentInputs = [latest] + map("inputs:").values.map(parsed).sorted { $0.number > $1.number }
     volumes = lines(items["volumes"])
     secretOrigins = map("secret:").mapValues { String($0.prefix(ApplicationSecrets.markLength)) }
@@ -140,9 +153,10 @@ struct ApplicationRecord {
     let maps = [
       "file:": [:], "image:": inputs.digests, "secret:": secretOrigins, "source:": sources,
       "owners:": secretOwners.mapValues { $0.sorted().joined(separator: "\n") }, "inputs:": [:],
-      "declares:": inputs.imageVolumes.mapValues { $0.joined(separator: "\n") },
+      "declares:": inputs.imageVolumes.mapValues { $0.joined(separator: "\n") }, "compose:": inputs.composeVolumes,
     ]
     var items = former.filter { item in item.key != "variables" && !maps.keys.contains { item.key.hasPrefix($0) } }
+    items[Self.copyingItem] = nil
     for (prefix, map) in maps {
       for (key, text) in map { items[prefix + key] = text }
     }

@@ -37,6 +37,7 @@ struct ApplicationVolumes {
       if let volume = try Self.read(bytes, file: name) { amend(with: volume, file: name, application.job) }
     }
     try plan(for: application.job, replacing: running.current, hasRun: running.hasRun)
+    changes += application.volumeChanges
   }
 
   private func exists(_ name: String) -> Bool { existing.contains { $0.name == name } }

@@ -118,6 +118,7 @@ extension Checkout {
       application.volumeAmendments = try volumeFiles()
       application.hasGivenName = call.flags.isGiven(.name)
       application.sharing = try ApplicationCopy.sharing(by: application, running, from: source, client)
+      try ComposeVolumes.settle(in: &application, running, client, call)
       return application
     }
   }

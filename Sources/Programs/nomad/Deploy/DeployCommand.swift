@@ -43,6 +43,8 @@ struct DeployCommand {
         Option(.dryRun, help: "Stop after the plan, and build nothing."),
         Option(.json, help: "Print the plan as JSON, and all else on standard error."),
         Option(.lose, .strings, "<name>", "Accept the loss that the plan gives this name. Repeatable."),
+        Option(.copy, .strings, "<volume>", "Fill a new volume from this one of Docker on this machine. Repeatable."),
+        Option(.share, .strings, "<volume>", "Mount the volume that another project has under this name. Repeatable."),
         Option(.yes, help: "Accept every loss."),
         Option(.detach, help: "Do not wait for the outcome of the release."),
         Option(.force, help: "Go on despite a running migration."),
@@ -67,6 +69,7 @@ struct DeployCommand {
     guard let reading: Checkout.Reading = try checkout.read(given) else { return nil }
     var (application, running, client) = (reading.application, reading.running, reading.client)
     if application.isCompose { try requireOwnHostNames(application.job, running, client) }
+    try EnvironmentTemplates.requireWholeSecrets(in: application.job, namespace: running.namespace, client)
     var images = try ApplicationImages(for: application, replacing: running.current, client, checkout.invocation)
     var kept: KeptData = KeptData()
     var shownNotes: [String] = call.flags.bool(.verbose) ? [] : application.inputs.notes
@@ -228,9 +231,15 @@ struct DeployCommand {
     for step in plan.steps {
       var isWritten = true
       switch step {
-      case .record(let items): isWritten = try record.write(items, client)
+      case .record(var items):
+        let targets: [String] = reply == nil ? application.copies.map(\.target) : []
+        if !targets.isEmpty { items[ApplicationRecord.copyingItem] = targets.joined(separator: "\n") }
+        isWritten = try record.write(items, client)
       case .secrets(let items): isWritten = try variable.write(items, client)
-      case .volumes: try volumes?.provide(for: plan.job, call)
+      case .volumes:
+        try volumes?.provide(for: plan.job, call)
+        for name in running.record.unfinishedCopies { try VolumeCopy.removeJob(for: name, client) }
+        for copy in application.copies { try copy.run(for: plan.job, client, call) }
       case .register(let job): reply = try register(job)
       }
       guard !isWritten else { continue }

@@ -37,6 +37,7 @@ struct DeployLoss: Equatable {
     losses += application.lostEdits.map {
       .init(name: $0, text: "what 'nomad env' has made of \($0) would give way to this checkout's value")
     }
+    losses += application.namesakes
     if let sharing: DeployLoss = application.sharing { losses.append(sharing) }
     for name in application.foreignSecrets where !running.has(.overlooksSecret) {
       losses.append(.init(name: name, text: "the secret \(name), which another checkout has set, would be replaced"))

@@ -42,6 +42,7 @@ enum FlagName: String, CustomStringConvertible {
   case config
   case connect
   case consulNamespace = "consul-namespace"
+  case copy
   case country
   case days
   case deadline
@@ -199,6 +200,7 @@ enum FlagName: String, CustomStringConvertible {
   case serverID = "server-id"
   case servers
   case serverStabilizationTime = "server-stabilization-time"
+  case share
   case shell
   case short
   case showURL = "show-url"

@@ -4,7 +4,7 @@ import Workload
 /// Docker or Podman on the user's machine. Its own command knows its contexts, sockets and virtual machines.
 struct LocalEngine {
   let program: String
-  private let call: Invocation
+  let call: Invocation
 
   /// A node's agent lets no job name an image that has only such tags, and no tenant one that has any.
   static let privatePrefix = "nomadd.invalid/local/"

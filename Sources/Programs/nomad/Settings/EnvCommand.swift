@@ -43,17 +43,16 @@ enum EnvCommand {
     ApplicationVerb(
       name: "env set", synopsis: "Release an application with other values", usage: "[<application>] <name>=<value>...",
       examples: ["env set MODE=fast": "The application in this folder", "env set shop A=1 B=2": "From any folder"],
-      help: "A new variable goes to the services that have an env_file.", essentials: [.in, .detach, .json],
+      help: "A new variable goes to the services that have an env_file. NAME= makes one empty.",
+      essentials: [.in, .detach, .json],
       options: [Option(.in, .string, "<file>", "The env_file that gets a new variable. Default: .env")] + releasing,
       operands: .ofApplication, reportsOutcome: true
     ) { subject, call in
       release(subject, call) { change, word in
         let name: String = String(decoding: word.utf8.prefix { $0 != UInt8(ascii: "=") }, as: UTF8.self)
         let value: String = String(decoding: word.utf8.dropFirst(name.utf8.count + 1), as: UTF8.self)
-        // An empty value is what an unset variable of the shell looks like. The word may be half of a password.
-        guard !value.isEmpty else {
-          throw ClientError(text: "write each variable as NAME=VALUE, with a value; 'nomad env unset' removes one")
-        }
+        // The word may be half of a password, so the message does not show it.
+        guard name != word else { throw ClientError(text: "write each variable as NAME=VALUE, or NAME= for none") }
         try change.set(name, to: value, in: call.flags.ifGiven(.in, call.flags.string))
       }
     }
@@ -63,7 +62,8 @@ enum EnvCommand {
     ApplicationVerb(
       name: "env unset", synopsis: "Release an application without some variables", usage: "[<application>] <name>...",
       examples: ["env unset MODE": "The application in this folder", "env unset shop A B": "From any folder"],
-      help: "It removes lines of an env_file.", essentials: [.detach, .json], options: releasing,
+      help: "${NAME:-default} gets its default again, ${NAME} becomes empty, and a line of an env_file goes.",
+      essentials: [.detach, .json], options: releasing,
       operands: .ofApplication, reportsOutcome: true
     ) { subject, call in release(subject, call) { change, word in try change.unset(word) } }
   }

@@ -5,6 +5,8 @@ import HTTP
 /// The release that `nomad env` makes from the running one. It is decided without I/O, and is what a deploy would make
 /// from the changed files.
 struct VariableRelease {
+  private typealias Fallbacks = [String: VariableWiring.Fallback]
+
   private let running: RunningApplication
   private let runningValues: [String: String]
   private var job: JobView
@@ -51,34 +53,61 @@ struct VariableRelease {
     guard known != nil || !added.isEmpty || files.contains(where: { wiring.mounted[$0] != nil }) else {
       throw unreachable(name)
     }
+    let fallbacks: Fallbacks? = value.isEmpty ? try fallbacksIfEmpty(of: name) : nil
     record(name, value, in: files)
     guard known != nil || !added.isEmpty else { return }
     let spelled: String = name.uppercased().split { !$0.isLetter && !$0.isNumber }.joined(separator: "_")
     var route: VariableWiring.Route =
       known ?? .init(secret: (spelled.first?.isLetter == true ? "" : "SECRET_") + spelled, slots: [])
     // Another variable may be spelled alike, and its readers must keep their value.
-    while known == nil,
-      secrets.running.union(secrets.chosen.values).map(ApplicationSecrets.secret).contains(route.secret)
-    {
-      route.secret += "_2"
-    }
+    let used = secrets.running.map(ApplicationSecrets.secret) + wiring.routes.values.map(\.secret)
+    while known == nil, used.contains(route.secret) || secrets.chosen[route.secret] != nil { route.secret += "_2" }
     route.slots = Set(route.slots + added).sorted()
     wiring.routes[name] = route
+    if let fallbacks { return apply(fallbacks, otherwise: .text(""), to: route) }
     let item: String = store(value, as: route.secret)
     write(SecretReferences.reference(to: item), to: route.slots)
   }
 
+  /// Each reference gets its default again. If one has none, the variable stays and is empty, which is what Compose
+  /// makes of it, and what a deploy demands to be said.
   mutating func unset(_ name: String) throws {
     try requireFree(name)
-    guard !wiring.referenced.contains(name) else {
-      throw ClientError(text: "the files refer to ${\(name)}; give it another value, or take it out there and deploy")
-    }
+    let route: VariableWiring.Route? = wiring.routes[name]
+    let isReferenced: Bool = wiring.referenced.contains(name)
+    if isReferenced, route?.ifUnset == nil { return try set(name, to: "", in: nil) }
     let files: [String] = wiring.files(of: name, in: inputs.texts.mapValues(EnvFile.init))
-    guard wiring.routes[name] != nil || files.contains(where: { wiring.mounted[$0] != nil }) else {
+    guard route != nil || files.contains(where: { wiring.mounted[$0] != nil }) else {
       throw isInComposeFile(name) ? unreachable(name) : ClientError(text: "no service has \(name); see 'nomad env'")
     }
     record(name, nil, in: files)
-    write(nil, to: wiring.routes.removeValue(forKey: name)?.slots ?? [])
+    if let route { apply(route.ifUnset ?? [:], otherwise: .absent, to: route) }
+    if !isReferenced { wiring.routes[name] = nil }
+  }
+
+  private func fallbacksIfEmpty(of name: String) throws -> Fallbacks {
+    guard wiring.referenced.contains(name), let route = wiring.routes[name] else { return [:] }
+    guard let known = route.ifEmpty else {
+      throw ClientError(
+        text: "\(name) needs a value here: the files demand one or put it into a longer text, or the application has "
+          + "not been deployed since the upgrade; change it in a checkout, and run 'nomad deploy'")
+    }
+    return known
+  }
+
+  /// `otherwise` is for the slots that an `env_file` has added since the last deploy.
+  private mutating func apply(
+    _ fallbacks: Fallbacks, otherwise: VariableWiring.Fallback, to route: VariableWiring.Route
+  ) {
+    for slot in route.slots {
+      switch fallbacks[slot] ?? otherwise {
+      case .absent: write(nil, to: [slot])
+      case .text(let text): write(text, to: [slot])
+      case .secret(let value):
+        let item: String = store(value, as: route.secret)
+        write(SecretReferences.reference(to: item), to: [slot])
+      }
+    }
   }
 
   func application() throws -> Application {
@@ -134,6 +163,8 @@ struct VariableRelease {
       inputs.claims[path]?.hash = ApplicationSecrets.mark(text)
       if let secret: String = wiring.mounted[path] { _ = store(text, as: secret) }
     }
+    // The next deploy must not miss a value that has been taken away on purpose.
+    if value?.isEmpty != false { inputs.variables.removeAll { $0 == name } }
     inputs.edits[name] = VariableEdit(value: value, files: files, former: former)
   }
 

@@ -2,39 +2,15 @@ import Base
 import Compose
 import HTTP
 
-/// Where the variables of a release go. A deploy finds that out, so that `nomad env` needs no Compose file.
-struct VariableWiring: Equatable {
-  struct Route: Equatable {
-    /// The secret that holds the value.
-    var secret: String
-    /// The entries of tasks' environments that are nothing but this value, each as `GROUP/TASK/NAME`.
-    var slots: [String]
-  }
-
-  /// By variable. One that is not here reaches no task by itself.
-  var routes: [String: Route] = [:]
-  /// The variables that decide more than a value, such as an image or a port, so that only a deploy can change them.
-  var fixed: Set<String> = []
-  /// The variables that the files refer to, as in `${NAME}`.
-  var referenced: Set<String> = []
-  /// For each file of variables, the tasks that have it as an `env_file`, each as `GROUP/TASK/`.
-  var readers: [String: [String]] = [:]
-  /// By file of variables that is also mounted, the secret that holds its text.
-  var mounted: [String: String] = [:]
-
-  /// The files whose lines give a variable its value.
-  func files(of name: String, in parsed: [String: EnvFile]) -> [String] {
-    let own: [String] = readers.keys.filter { parsed[$0]?.value(of: name) != nil }
-    return Set(own + (referenced.contains(name) ? [".env"] : [])).sorted()
-  }
-}
-
 extension VariableWiring {
   init(_ json: JSONValue) {
+    self.init()
     fixed = Set(json.texts("Fixed"))
     referenced = Set(json.texts("Referenced"))
     for row in json.rows("Routes") {
-      routes[row.text("Name")] = Route(secret: row.text("Secret"), slots: row.texts("Slots"))
+      var route = Route(secret: row.text("Secret"), slots: row.texts("Slots"))
+      (route.ifEmpty, route.ifUnset) = (Self.fallbacks(row["IfEmpty"]), Self.fallbacks(row["IfUnset"]))
+      routes[row.text("Name")] = route
     }
     for row in json.rows("Files") {
       readers[row.text("Path")] = row.texts("Readers")
@@ -44,7 +20,10 @@ extension VariableWiring {
 
   var json: JSONValue {
     let rows: [JSONValue] = routes.sorted { $0.key < $1.key }.map { name, route -> JSONValue in
-      ["Name": .string(name), "Secret": .string(route.secret), "Slots": JSONValue(texts: route.slots)]
+      var row: JSONObject = ["Name": .string(name), "Secret": .string(route.secret)]
+      row["Slots"] = JSONValue(texts: route.slots)
+      (row["IfEmpty"], row["IfUnset"]) = (route.ifEmpty.map(Self.json), route.ifUnset.map(Self.json))
+      return .object(row)
     }
     let files: [JSONValue] = readers.sorted { $0.key < $1.key }.map { path, tasks -> JSONValue in
       let secret: JSONValue = mounted[path].map(JSONValue.string) ?? .null
@@ -54,6 +33,28 @@ extension VariableWiring {
       "Routes": .array(rows), "Files": .array(files), "Fixed": JSONValue(texts: fixed.sorted()),
       "Referenced": JSONValue(texts: referenced.sorted()),
     ]
+  }
+
+  private static func fallbacks(_ json: JSONValue?) -> [String: Fallback]? {
+    guard let rows = json?.array else { return nil }
+    let pairs = rows.map { row -> (String, Fallback) in
+      (
+        row.text("Slot"),
+        row["Secret"]?.string.map(Fallback.secret) ?? row["Text"]?.string.map(Fallback.text) ?? .absent
+      )
+    }
+    return Dictionary(pairs) { first, _ in first }
+  }
+
+  private static func json(_ fallbacks: [String: Fallback]) -> JSONValue {
+    let rows = fallbacks.sorted { $0.key < $1.key }.map { slot, fallback -> JSONValue in
+      switch fallback {
+      case .absent: ["Slot": .string(slot)]
+      case .text(let text): ["Slot": .string(slot), "Text": .string(text)]
+      case .secret(let text): ["Slot": .string(slot), "Secret": .string(text)]
+      }
+    }
+    return .array(rows)
   }
 }
 
