@@ -164,10 +164,11 @@ struct AddressResolution {
       return bind
     }
     if service == (isServer ? "serf" : "http") { choosesAddress = true }
-    let preference = settings.text("prefer_network")
+    let preference = settings.text("prefer_network") ?? host.joinNetwork
     let preferred = preference.flatMap(host.address)
     if let preference, preferred == nil {
-      settings.warn("prefer_network = \(preference.quoted) matches no address; the agent uses another until it does")
+      let subject = host.joinNetwork == nil ? "prefer_network =" : "the cluster's network"
+      settings.warn("\(subject) \(preference.quoted) matches no address; the agent uses another until it does")
     }
     guard let address = preferred ?? host.defaultAddress else {
       if developmentMode { return .address(.loopback) }

@@ -35,6 +35,7 @@ extension AgentConfiguration {
     (bind, advertise) = try addresses.resolve(&settings)
     awaitsAddress = addresses.awaitsAddress
     choosesAddress = addresses.choosesAddress
+    joinNetwork = host.joinNetwork
     completeAgent(host)
     try completeAudit(settings)
     server.admission.isVaultEnabled = client.rules.vault.isEnabled

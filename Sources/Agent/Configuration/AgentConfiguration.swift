@@ -64,6 +64,8 @@ public struct AgentConfiguration: Sendable {
   public var choosesAddress = false
   /// The interface or network from which it then picks.
   public var preferredNetwork: String?
+  /// What stands in for `prefer_network` if that is not set: the network from which the join addresses are reached.
+  public var joinNetwork: String?
 
   public var log = LogSettings()
   /// The `tls` block.

@@ -27,8 +27,17 @@ public func resolveCommandLine(
     let dataDirectoryInFiles = settings.text("data_dir")
     try settings.merge(options: flags)
     try settings.merge(environment: host.environment)
+    let merged = settings
     var configuration = try AgentConfiguration(
       &settings, host: host, developmentMode: flags.bool("dev"), loadedFiles: files)
+    // The join addresses are known only now, and much else follows from the address to which they lead.
+    if configuration.leavesNetworkOpen, let network = host.findJoinNetwork(configuration, host) {
+      var host = host
+      host.joinNetwork = network
+      settings = merged
+      configuration = try AgentConfiguration(
+        &settings, host: host, developmentMode: flags.bool("dev"), loadedFiles: files)
+    }
     configuration.dataDirectoryInFiles = dataDirectoryInFiles
     configuration.configurationPaths = flags.strings("config")
     configuration.secretFile = flags.ifGiven("secret-file", flags.string)
@@ -48,6 +57,11 @@ public func resolveCommandLine(
   } catch {
     return .printAndExit(text: "\(error)", status: 1)
   }
+}
+
+extension AgentConfiguration {
+  /// Whether no setting says which of the host's addresses the agent advertises.
+  public var leavesNetworkOpen: Bool { choosesAddress && preferredNetwork == nil && !developmentMode }
 }
 
 extension Settings {

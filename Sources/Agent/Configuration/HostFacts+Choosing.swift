@@ -25,6 +25,21 @@ extension HostFacts {
     return (isOnEveryGuest || isBesidePublic ? other ?? usual : usual).address
   }
 
+  /// The address from which the host reaches its peers; nil if no route leads to another host from a candidate.
+  /// `source` is the host's own address on the route to a peer.
+  ///
+  /// All hosts of a cluster must come to the same network, so the order of the peers does not count. IPv4 comes first,
+  /// then a private peer, then one that needs no router.
+  public func address(toReach peers: [IPAddress], source: (IPAddress) -> IPAddress?) -> IPAddress? {
+    let all = candidates
+    let routes: [(rank: [Int], address: IPAddress)] = peers.compactMap { peer in
+      guard let own = source(peer), let position = all.firstIndex(where: { $0.address == own }) else { return nil }
+      let isNeighbour = IPNetwork("\(own)/\(all[position].prefixLength)")?.contains(peer) ?? false
+      return ([all[position].isIPv4, peer.isPrivate, isNeighbour].map { $0 ? 0 : 1 } + [position], own)
+    }
+    return routes.min { $0.rank.lexicographicallyPrecedes($1.rank) }?.address
+  }
+
   /// The best address that matches a preference; nil if the host has none.
   public func address(preferring preference: String) -> IPAddress? {
     let network = IPNetwork(preference)

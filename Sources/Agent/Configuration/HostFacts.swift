@@ -10,6 +10,11 @@ public struct HostFacts: Sendable {
   public var dataDirectory: String?
   /// The agent's environment variables.
   public var environment: [String: String] = [:]
+  /// Finds the network in which an agent with this configuration meets its cluster, in the form of `prefer_network`.
+  /// It is asked only if no setting decides the agent's address, and returns nil for the default address.
+  public var findJoinNetwork: @Sendable (AgentConfiguration, HostFacts) -> String? = { _, _ in nil }
+  /// The answer of `findJoinNetwork`.
+  var joinNetwork: String?
 
   public init(hostName: String, interfaces: [InterfaceAddress], dataDirectory: String? = nil) {
     self.hostName = hostName

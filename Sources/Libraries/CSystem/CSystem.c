@@ -8,6 +8,7 @@
 #include <netinet/tcp.h>
 #include <signal.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/timex.h>
 #include <sys/un.h>
@@ -173,6 +174,32 @@ int csystem_local_address(int descriptor, csystem_address *address) {
   socklen_t length = sizeof storage;
   if (getsockname(descriptor, (struct sockaddr *)&storage, &length) != 0) return -errno;
   return csystem_from_sockaddr((struct sockaddr *)&storage, address);
+}
+
+int csystem_source_address(const csystem_address *to, csystem_address *source) {
+  int descriptor = open_socket(to, SOCK_DGRAM);
+  if (descriptor < 0) return descriptor;
+  struct sockaddr_storage storage;
+  socklen_t length = csystem_to_sockaddr(to, 0, &storage);
+  if (connect(descriptor, (struct sockaddr *)&storage, length) != 0) return fail(descriptor);
+  int result = csystem_local_address(descriptor, source);
+  close(descriptor);
+  return result;
+}
+
+void csystem_tcp_allow_pauses(int descriptor) { set(descriptor, IPPROTO_TCP, TCP_USER_TIMEOUT, 0); }
+
+int csystem_tcp_is_silent(int descriptor, uint32_t milliseconds) {
+  struct tcp_info info;
+  socklen_t length = sizeof info;
+  if (getsockopt(descriptor, IPPROTO_TCP, TCP_INFO, &info, &length) != 0) return 0;
+  // The kernel probes a closed window up to two minutes apart, so a long silence alone proves nothing.
+  return info.tcpi_last_ack_recv >= milliseconds && (info.tcpi_retransmits > 0 || info.tcpi_probes >= keepalive_probes);
+}
+
+int csystem_tcp_unacknowledged_bytes(int descriptor) {
+  int count;
+  return ioctl(descriptor, TIOCOUTQ, &count) == 0 ? count : 0;
 }
 
 int csystem_receive_batch(int descriptor, void *slab, size_t slot_bytes, unsigned slots, csystem_received *received) {

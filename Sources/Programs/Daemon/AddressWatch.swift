@@ -50,7 +50,9 @@ extension AgentConfiguration {
   /// Whether the host has lost the advertised address, or that only stood in for one of the preferred network.
   func isOutdated(_ advertised: IPAddress, on host: HostFacts) -> Bool {
     guard host.has(advertised) else { return true }
-    guard choosesAddress, let preferredNetwork, host.address(preferring: preferredNetwork) != nil else { return false }
+    guard choosesAddress, let preferredNetwork = preferredNetwork ?? joinNetwork,
+      host.address(preferring: preferredNetwork) != nil
+    else { return false }
     var advertisedOnly = host
     advertisedOnly.interfaces.removeAll { $0.address != advertised }
     return advertisedOnly.address(preferring: preferredNetwork) == nil

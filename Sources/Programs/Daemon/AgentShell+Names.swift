@@ -26,6 +26,7 @@ extension AgentShell {
     }
     let resolution = JoinResolution(loop: loop, entries: entries, failures: errors, clouds: clouds)
     resolution.run(reportsProgress: query.takesPartialAnswers) { [unowned self] lookup in
+      if joinNetworkWatch?.restarts(after: query, lookup) == true { return }
       agent.resolved(query, lookup, at: loop.moment)
     }
   }

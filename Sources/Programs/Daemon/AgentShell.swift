@@ -42,6 +42,7 @@ final class AgentShell: LoopDelegate {
   var handlers = NodeHandlers()
   var discovery: DiscoveryShell?
   var networkLink: PrivateNetworkLink?
+  var joinNetworkWatch: JoinNetworkWatch?
   let imageLink = ImageLink()
   var discoveryProgress = DiscoveryProgress()
   /// The host facts from which the client's node description was last computed.

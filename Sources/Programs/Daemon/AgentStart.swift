@@ -222,6 +222,7 @@ struct AgentStart {
           + "a secret of `nomadd secret`, or `nomadd init`, sets up both")
     }
     let watch = watchAddresses(shell)
+    shell.joinNetworkWatch = JoinNetworkWatch(shell)
     let waiting = DelayedCall(on: loop, after: Self.clientReadyTimeout) { [unowned shell] in shell.reportWaiting() }
     // Work on other threads may still report to the I/O layer while the loop shuts down.
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
@@ -231,6 +232,7 @@ struct AgentStart {
     alerts?.close()
     shell.clouds.close()
     watch?.cancel()
+    shell.joinNetworkWatch?.cancel()
     waiting.cancel()
     _ = loop.run(shell, within: Self.responseFlushTimeout) { network.closingCount == 0 && !shell.hasUnsentBytes }
     shell.closeAuditLog()

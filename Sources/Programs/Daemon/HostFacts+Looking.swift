@@ -37,6 +37,7 @@ extension HostFacts {
   package static func forAgent(_ arguments: [String]) -> HostFacts {
     var facts = current
     facts.dataDirectory = defaultDataDirectory
+    facts.findJoinNetwork = { JoinNetwork($0).preference(on: $1) }
     for (name, value) in ProcessEnvironment.all { facts.environment[name] = value }
     guard !facts.interfaces.contains(where: \.hasDefaultRoute) else { return facts }
     var trial = facts

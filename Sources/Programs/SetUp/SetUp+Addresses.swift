@@ -5,12 +5,15 @@ import Joining
 
 /// Choosing the address that the host advertises, unless the operator has.
 extension SetUp {
-  /// Makes a guess for a server that has no peer to ask, unless an agent has run there and is known by its address.
+  /// Makes a guess for a server that has no peer to ask, unless an agent has run there and is known by its address. A
+  /// server with join addresses follows the route to them by itself; see `JoinNetwork`.
   mutating func guessAddress() throws {
     let given = try configuration()
-    guard !isComplete, given.preferredNetwork == nil, try !ServerSecrets(given).hasCommitted else { return }
+    guard !isComplete, given.preferredNetwork == nil, given.serverJoin.entries.isEmpty,
+      try !ServerSecrets(given).hasCommitted
+    else { return }
     let host: HostFacts = .current
-    try prefer(host.publicAddress(toMeet: given.serverJoin.entries) ?? host.addressForFirstServer)
+    if host.addressForFirstServer != host.defaultAddress { try prefer(host.addressForFirstServer) }
   }
 
   /// Takes the address from which the host reaches the cluster. Throws if a new server could not take part from here.
@@ -23,7 +26,9 @@ extension SetUp {
     if isNewServer {
       try route.checkForServer(own: host.interfaces.map(\.address), choosesAddress: given.choosesAddress)
     }
-    try prefer(route.source)
+    // Behind NAT, the server sees an address that the host does not have.
+    let seen: IPAddress? = route.source.flatMap { host.has($0) ? $0 : nil }
+    try prefer(seen ?? given.address(toReach: [route.server.host], on: host))
   }
 
   private mutating func prefer(_ address: IPAddress?) throws {
@@ -33,7 +38,9 @@ extension SetUp {
       let preference = host.preference(for: address)
     else { return }
     options.remove("prefer_network")
-    if address != host.defaultAddress { try options.set("prefer_network", preference) }
+    // Even the default address is named if there are others, so that the agent does not choose again.
+    guard address != host.defaultAddress || host.candidates.count > 1 else { return }
+    try options.set("prefer_network", preference)
   }
 
   /// Lines that name the chosen address and the others; empty if there was no choice.
@@ -56,23 +63,5 @@ extension JoinFailure {
       "\(self)\n" + (own.map { "\($0) is this host's own address. " } ?? "")
         + "If this host reaches that server at another address, run `nomadd init --advertise ADDRESS` there, and use "
         + "the token that it prints")
-  }
-}
-
-extension HostFacts {
-  /// The host's public address, if all join entries are public addresses. Servers that are told to meet there may share
-  /// no private network, and their clients may be outside it.
-  fileprivate func publicAddress(toMeet entries: [JoinEntry]) -> IPAddress? {
-    let given: [SocketAddress] = entries.compactMap { entry in
-      guard case .endpoint(.address(let address)) = entry, !address.host.isPrivate, !address.host.isLoopback else {
-        return nil
-      }
-      return address
-    }
-    guard given.count == entries.count, let first = given.first else { return nil }
-    let own: [IPAddress] = candidates.map(\.address).filter {
-      !$0.isPrivate && $0.networkBytes.count == first.host.networkBytes.count
-    }
-    return own.first(where: given.map(\.host).contains) ?? own.first
   }
 }

@@ -186,7 +186,10 @@ public struct HTTPMachine {
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     guard let due = timeoutCheckDue, due <= now else { return }
     for id in connections.values.filter({ $0.isOverdue(at: now, limits) }).map(\.id).sorted() {
-      end(id, effects: &effects)
+      guard let connection = connections.removeValue(forKey: id) else { continue }
+      // A reader that has paused may not have the end of its last response yet, which a reset would discard.
+      if connection.awaited == .request { effects.outbox.close(id) } else { effects.outbox.abort(id) }
+      forget(connection)
     }
     timeoutCheckDue = connections.isEmpty ? nil : now + Self.timeoutCheckInterval
   }

@@ -106,6 +106,13 @@ public enum HostSystem {
     return found
   }
 
+  /// This host's address on the route to a peer; nil without a route. No packet is sent.
+  public static func sourceAddress(toward peer: IPAddress) -> IPAddress? {
+    var target = SocketAddress(peer, port: 1).system
+    var source = csystem_address()
+    return unsafe csystem_source_address(&target, &source) == 0 ? SocketAddress(source).host : nil
+  }
+
   /// Physical memory in bytes.
   public static var memoryBytes: UInt64 { uv_get_total_memory() }
   /// Number of processors that this process may use, as libuv estimates it; at least 1.

@@ -15,6 +15,11 @@ import Glibc
   /// How long a closed stream may be unable to send any of its queue; then it is reset. A slow reader frees the
   /// kernel's buffer megabytes at a time.
   var stallWithin = Interval.seconds(60)
+  /// The same for the reader of an HTTP response, which may pause.
+  var pauseWithin: Interval = .minutes(15)
+  /// How long such a reader's host may leave all packets unanswered.
+  var silenceWithin: Interval = .seconds(60)
+  var silenceTimer: LoopTimer?
 
   public let loop: Loop
   /// Running totals since the start.
@@ -81,6 +86,7 @@ import Glibc
     slab = try ReceiveSlab()
     spareDescriptor = csystem_open_reserve()
     deadlineTimer = unsafe LoopTimer(on: loop.raw) { [unowned self] in expire() }
+    silenceTimer = unsafe LoopTimer(on: loop.raw) { [unowned self] in endSilentStreams() }
     // Not weak: one weak reference would put every retain of this object, several for each packet, on the slow path.
     loop.atShutDown(for: self) { [unowned self] in close() }
   }
@@ -109,6 +115,7 @@ import Glibc
     closeListeners()
     for stream in allStreams { stream.closeNow() }
     deadlineTimer?.close()
+    silenceTimer?.close()
     if spareDescriptor >= 0 { Glibc.close(spareDescriptor) }
   }
 
@@ -123,7 +130,7 @@ import Glibc
   // MARK: Streams
 
   /// Includes the closed streams, which hold descriptors and queues but count against no limit of their protocol.
-  private var allStreams: [StreamEndpoint] { Array(streams.values) + Array(closing.values) }
+  var allStreams: [StreamEndpoint] { Array(streams.values) + Array(closing.values) }
 
   /// Registers a connection that a listener has accepted, or closes it if the stream limit does not allow it.
   func accepted(_ descriptor: Int32, from: SocketAddress, on tag: ListenerTag) {
@@ -142,6 +149,7 @@ import Glibc
     precondition(streams[stream.id] == nil, "connection IDs must not be reused")
     streams[stream.id] = stream
     streamsPerHost.add(1, to: from.host)
+    allowPauses(of: stream)
     func localAddress() -> SocketAddress {
       var system = csystem_address()
       unsafe csystem_local_address(descriptor, &system)
@@ -283,7 +291,8 @@ import Glibc
     while let id = deadlines.popDue(at: now) {
       if let stream = closing[id] {
         // Without a reset, the kernel still delivers the bytes in its send buffer.
-        if stream.hasSent { awaitEnd(of: stream) } else { stream.closeNow(reset: stream.heldBytes > 0) }
+        let waits: Bool = awaitsReader(of: stream, at: now) || stream.hasSent
+        if waits { awaitEnd(of: stream) } else { stream.closeNow(reset: stream.heldBytes > 0) }
       } else if let stream = streams[id], case .connecting = stream.state {
         ended(stream, .timedOut)
       } else if let stream = streams[id], case .open = stream.state, stream.isHandshaking {

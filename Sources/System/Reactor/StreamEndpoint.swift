@@ -44,6 +44,8 @@ import Glibc
   private var isWriting = false
   /// A write has completed since the I/O layer last cleared this.
   var hasSent = false
+  /// For a closed stream: how much the peer has yet to take, and since when that has not changed.
+  var unread: (bytes: Int, since: Instant) = (0, .start)
   var queuedBytes = 0 {
     didSet { shell.totalQueuedBytes += queuedBytes - oldValue }
   }

@@ -32,6 +32,22 @@ import Testing
     #expect(later.preference(for: address) == nil)
   }
 
+  /// Each route is `peer>source`.
+  @Test(arguments: [
+    ("10.8.0.1>10.8.0.2", "10.8.0.2"), ("fd00:1::1>fd00:1::2", "fd00:1::2"), ("10.8.0.2>10.8.0.2", "10.8.0.2"),
+    ("fd00:1::1>fd00:1::2 10.8.0.1>10.8.0.2", "10.8.0.2"), ("203.0.113.9>192.168.1.5 10.9.0.1>10.8.0.2", "10.8.0.2"),
+    ("10.7.0.1>192.168.1.5 10.8.0.1>10.8.0.2", "10.8.0.2"), ("127.0.1.1>127.0.0.1", ""), ("172.17.0.2>172.17.0.1", ""),
+    ("10.8.0.1>none", ""),
+  ])
+  func `the route to the peers chooses the address, in any order`(routes: String, chosen: String) throws {
+    let host = try facts("eth0=192.168.1.5 eth0=fd00:1::2 wg0=10.8.0.2 docker0=172.17.0.1 lo=127.0.0.1")
+    let pairs = routes.split(separator: " ").map { $0.split(separator: ">").map { IPAddress(String($0)) } }
+    let peers: [IPAddress] = pairs.compactMap { $0[0] }
+    for order in [peers, peers.reversed()] {
+      #expect(host.address(toReach: order) { peer in pairs.first { $0[0] == peer }?[1] } == IPAddress(chosen))
+    }
+  }
+
   @Test func `a command's error names its configuration file, and no other argument`() {
     let text = "/etc/nomadd.d/rclone.conf /s3cr3t"
     let command = ["rclone"] + text.split(separator: " ").map(String.init)

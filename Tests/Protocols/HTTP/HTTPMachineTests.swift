@@ -306,12 +306,13 @@ struct HTTPBench {
     bench.wait(until: 65)
     #expect(bench.aborted == [trickling, slow, silent])
     bench.wait(until: 115)
-    #expect(bench.aborted == [trickling, slow, silent])
+    #expect(bench.aborted == [trickling, slow, silent] && bench.closed.isEmpty)
+    // A reset would discard what a reader that has paused has yet to take.
     bench.wait(until: 125)
-    #expect(bench.aborted == [trickling, slow, silent, fast])
+    #expect(bench.closed == [fast])
     // The next answer is up to us, so this is not the peer's fault.
     bench.wait(until: 1000)
-    #expect(bench.aborted.count == 4)
+    #expect(bench.aborted.count == 3 && bench.closed.count == 1)
     #expect(bench.machine.connectionCount == 1)
   }
 

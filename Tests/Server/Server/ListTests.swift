@@ -43,6 +43,18 @@ import Wire
     #expect(server.stalledLists.count == room + 1)
   }
 
+  @Test(arguments: [(10, true), (16, false)])
+  func `a list waits ten minutes for its reader, but not for ever`(minutes: Int64, isWhole: Bool) throws {
+    let meta: JSONValue = ["text": .string(String(repeating: "x", count: 200_000))]
+    for id: JSONValue in ["a", "b", "c"] { try register(id, ["Meta": meta]) }
+    _ = server.send(.jobList, ["Filter": "Priority == 50", "NomaddTakesPieces": true, "Fields": ["Meta": true]])
+    server.drive { _, _, _ in }
+    let stream = try #require(server.stalledLists.first)
+    server.pass(.minutes(minutes))
+    server.drive { $0.pauseStream(stream, false, at: $1, effects: &$2) }
+    #expect((server.streamed.count > 600_000) == isWhole)
+  }
+
   @Test func `a list of a few records leaves the event loop if they are large or its filter is costly`() throws {
     #expect(try names(.jobList, ["Filter": "Priority == 60"]) == "web")
     #expect(try names(.jobList, ["Filter": "ID matches `^w`"]) == "web")

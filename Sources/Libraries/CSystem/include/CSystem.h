@@ -70,6 +70,19 @@ int csystem_unix_listen(const char *path);
 /// The local address of a bound socket.
 int csystem_local_address(int descriptor, csystem_address *address);
 
+/// The address that the routing table gives to packets for `to`. Nothing is sent.
+int csystem_source_address(const csystem_address *to, csystem_address *source);
+
+/// Turns the user timeout off, which also ends the stream to a peer that lives but does not read (tcp(7)). The caller
+/// must then look for a dead peer with `csystem_tcp_is_silent`.
+void csystem_tcp_allow_pauses(int descriptor);
+
+/// Whether the peer has acknowledged nothing for this long, although data or probes were sent to it repeatedly.
+int csystem_tcp_is_silent(int descriptor, uint32_t milliseconds);
+
+/// The bytes that the kernel still holds for the peer; 0 if it does not tell.
+int csystem_tcp_unacknowledged_bytes(int descriptor);
+
 /// Opens the netlink socket that `csystem_tcp_owner` asks.
 int csystem_owner_socket(void);
 

@@ -4,7 +4,7 @@ import Crypto
 /// The way between a joining host and the server that has admitted it.
 public struct JoinRoute: Hashable, Sendable {
   /// Where the host reaches the server.
-  var server: SocketAddress
+  public var server: SocketAddress
   /// The host's address on that way, as the server sees it; nil if the server has not said.
   public var source: IPAddress?
   /// The address that the server advertises, if the host does not reach it there.

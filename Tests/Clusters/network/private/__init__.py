@@ -100,9 +100,9 @@ def a_banned_node_is_out(site):
 @STEPS.add
 def a_range_that_collides_is_refused(_):
     host = Host("crowded")
-    host.run(f"ip route add 10.0.0.0/8 via {sandbox.ADDRESS}")
-    expect_in(host.run("nomadd init --no-start", 1), "10.0.0.0/8 on eth0", "--private-network 172.28.0.0/14")
-    host.run("nomadd init --no-start --private-network 172.28.0.0/14")
+    host.run(f"ip route add 10.0.0.0/8 via {sandbox.ADDRESS}; ip route add 10.93.0.0/16 via {sandbox.ADDRESS}")
+    expect_in(host.run("nomadd init --no-start", 1), "10.93.0.0/16 on eth0", "--private-network 10.212.0.0/14")
+    host.run("nomadd init --no-start --private-network 10.212.0.0/14")
 
 
 @marks.docker

@@ -31,13 +31,17 @@ public struct PrivateHost: Sendable {
     return lock < 0 || lockf(lock, F_TLOCK, 0) == 0
   }
 
-  /// A route of the host that the network would take addresses from, as `NETWORK on DEVICE`.
+  /// A route or an address of the host that the network would take addresses from, as `NETWORK on DEVICE`.
   public var collision: String? {
-    // Shorter prefixes stand for the whole internet, as a VPN's two halves do.
-    HostNetwork.routes.first {
-      $0.network.prefixLength >= 8 && $0.device != "*" && !$0.device.hasPrefix(PrivateDevice.prefix)
-        && network.overlaps($0.network)
-    }.map { "\($0.network) on \($0.device)" }
+    guard let range = IPNetwork(network.description) else { return nil }
+    // A wider route, such as a company's to 10.0.0.0/8, says as little about the range as the default route does.
+    let route = HostNetwork.routes.first {
+      $0.network.prefixLength >= range.prefixLength && $0.device != "*"
+        && !$0.device.hasPrefix(PrivateDevice.prefix) && network.overlaps($0.network)
+    }
+    if let route { return "\(route.network) on \(route.device)" }
+    return HostSystem.interfaces().first { !$0.name.hasPrefix(PrivateDevice.prefix) && range.contains($0.address) }
+      .map { "\($0.address) on \($0.name)" }
   }
 
   /// What tasks cannot do over this host's IPv6, and the remedies, as sentences.

@@ -433,7 +433,9 @@ extension StreamService {
         core.rpc.resetStream(next, at: core.now.instant, effects: &effects)
       }
       tasks[id]?.stage = .ending
-      tasks[id]?.closeBy = core.now.instant + StreamService.closeTimeout
+      // The last bytes may still wait for the caller's window, and a reset would discard them.
+      let isSent: Bool = core.rpc.streamBacklog(handle) == 0
+      tasks[id]?.closeBy = core.now.instant + (isSent ? Self.closeTimeout : Self.pauseTimeout)
       deadline = earliest(deadline, tasks[id]?.closeBy)
       core.rpc.finishStream(handle, at: core.now.instant, effects: &effects)
     }

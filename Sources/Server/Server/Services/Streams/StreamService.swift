@@ -159,7 +159,10 @@ struct StreamService: Service {
   static let requestBytesMax = 64 << 10
   /// How long a peer may leave its side of a finished stream open.
   static let closeTimeout = Interval.seconds(30)
-  /// How long a transfer of a list or an archive may make no progress.
+  /// How long the reader of a list or an archive, or of the end of any stream, may take nothing. A reader may pause, as
+  /// behind `less`. If its host dies, the connection ends sooner.
+  static let pauseTimeout: Interval = .minutes(15)
+  /// How long the upload of an archive may make no progress.
   static let stallTimeout = Interval.minutes(2)
 
   var tasks: [StreamTaskID: StreamTask] = [:]
@@ -228,10 +231,11 @@ struct StreamService: Service {
     return id
   }
 
-  /// Restarts the stall timeout, because the transfer has made progress.
+  /// Restarts the timeout of a transfer, because it has made progress.
   mutating func renew(_ id: StreamTaskID, at now: Instant) {
-    tasks[id]?.closeBy = now + Self.stallTimeout
-    deadline = earliest(deadline, now + Self.stallTimeout)
+    let due: Instant = now + (tasks[id]?.stage == .sending ? Self.pauseTimeout : Self.stallTimeout)
+    tasks[id]?.closeBy = due
+    deadline = earliest(deadline, due)
   }
 
   mutating func setNext(_ handle: StreamHandle, of id: StreamTaskID) {
