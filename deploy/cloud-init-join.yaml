@@ -4,6 +4,11 @@
 #
 # Whatever runs on the host can read user data from the provider's metadata service. Use a token that is spent once the
 # hosts have joined (--uses) or that you can revoke (--group), and never one for servers on a host that runs tasks.
+#
+# The package is Docker's name on Debian and Ubuntu. On RHEL and its relatives, name podman.
+package_update: true
+packages:
+  - docker.io
 runcmd:
   - |
     set -e

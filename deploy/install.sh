@@ -98,14 +98,39 @@ fetch_package() {
     refuse "$origin/$file does not have its signed checksum, so nothing was installed."
 }
 
+# DPkg::Lock::Timeout does not cover the lock of the package lists, which apt's own timers take at a first boot.
+update_lists() {
+  tries=60
+  until LC_ALL=C apt-get update "$@" </dev/null >"$work/log" 2>&1; do
+    tries=$((tries - 1))
+    if [ $tries = 0 ] || ! grep -q 'Could not get lock' "$work/log"; then return 0; fi
+    [ $tries != 59 ] || echo "nomadd: waiting for another apt, which has locked the package lists."
+    sleep 5
+  done
+}
+
+name_missing_packages() {
+  missing=
+  lists=$(apt-cache dumpavail 2>/dev/null | head -n 1)
+  for name in $(dpkg-deb --field "$work/$file" Recommends | sed 's/([^)]*)//g; s/,/ /g'); do
+    dpkg-query --status "$name" 2>/dev/null | grep -q '^Status: .* installed$' && continue
+    # Some of them exist only in later releases of a distribution.
+    if [ -z "$lists" ] || apt-cache show "$name" >/dev/null 2>&1; then missing="$missing $name"; fi
+  done
+  [ -n "$missing" ] || return 0
+  echo "nomadd: apt could not get these packages, which networks, volumes and backups need:$missing" >&2
+  echo "nomadd: run 'apt-get update', install them, and restart the agent." >&2
+}
+
 install_deb() {
   export DEBIAN_FRONTEND=noninteractive
   # A new host has no package lists, and often upgrades itself in the background. A host that reaches no mirror does
   # without the recommended packages.
   set -- --yes --no-remove -o DPkg::Lock::Timeout=300 -o Acquire::Retries=0
-  [ -n "$installed" ] || apt-get update "$@" </dev/null >/dev/null 2>&1 || true
+  [ -n "$installed" ] || update_lists "$@"
   apt-get install "$@" --download-only "$work/$file" </dev/null >/dev/null 2>&1 || set -- "$@" --no-install-recommends
   quietly apt-get install "$@" "$work/$file"
+  [ -n "$installed" ] || name_missing_packages
 }
 
 install_rpm() {

@@ -100,3 +100,19 @@ def test_only_what_has_changed_is_compiled():
     write_program(home / "bin/dpkg-query", "echo libssl-dev:amd64 99")
     expect(compiled(PATH=f"{home}/bin:{os.environ['PATH']}"), "ab")
     expect(compiled(XDG_CACHE_HOME="/dev/null"), "ab")
+
+
+def test_the_installer_waits_for_the_package_lists_and_names_what_is_left_out():
+    folder = clone("installer", "deploy/install.sh")
+    # Another apt has the lists during the first two calls. Only `known` and `present` are in them.
+    write_program(folder / "bin/apt-get", """echo "$1" >>calls
+        [ "$(wc -l <calls)" -gt 2 ] || { echo 'E: Could not get lock /var/lib/apt/lists/lock'; exit 100; }""")
+    write_program(folder / "bin/apt-cache",
+                  'case $* in dumpavail | "show known" | "show present") echo a ;; *) false ;; esac')
+    write_program(folder / "bin/dpkg-deb", "echo 'present, known (>= 1),\n unknown'")
+    write_program(folder / "bin/dpkg-query", '[ "$2" = present ] && echo "Status: install ok installed"')
+    write_program(folder / "bin/sleep", "")
+    script = "sed '$d' deploy/install.sh >functions; . ./functions; work=. file=a.deb installed=; install_deb 2>&1"
+    output = run(folder, script, PATH=f"{folder}/bin:{os.environ['PATH']}")
+    expect_in(output, "waiting for another apt", "backups need: known\n")
+    expect((folder / "calls").read_text().split(), ["update"] * 3 + ["install"] * 2)
