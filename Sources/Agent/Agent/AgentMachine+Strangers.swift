@@ -2,10 +2,11 @@ import API
 import Base
 import Client
 import HTTP
+import Joining
 import Region
 import Server
 
-/// Applies `SourceGate` to the HTTP API without TLS.
+/// Applies `SourceGate` to the HTTP API without TLS, and tells the server of other hosts that are turned away.
 extension AgentMachine {
   /// The response for a stranger; nil if the request may be served.
   mutating func refusal(ofStranger request: HTTPRequest) -> HTTPResponse? {
@@ -16,6 +17,13 @@ extension AgentMachine {
     let refusal: String? =
       hasServer ? server?.refusal(ofPlainHTTPFrom: host, at: now, effects: &effects) : refusalByClient(of: host)
     return refusal.map { HTTPResponse(status: 403, text: $0) }
+  }
+
+  /// Passes the hosts that were refused a certificate to the server, whose status lists them.
+  mutating func listRefusedJoiners() {
+    while let refusal = enrollment.acceptor?.refusals.popLast() {
+      server?.recordRefusedJoiner(refusal.host, because: refusal.reason, at: now)
+    }
   }
 
   private mutating func refusalByClient(of host: IPAddress) -> String? {

@@ -218,6 +218,7 @@ public struct AgentMachine {
       || feedUploads() || drainAudit()
     {}
     drainConsul()
+    listRefusedJoiners()
     if !pausedWebSockets.isEmpty { resumeWebSockets() }
     if !gossipLines.isEmpty {
       events.append(.appendGossip(gossipLines))

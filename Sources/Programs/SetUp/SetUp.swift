@@ -56,7 +56,7 @@ struct SetUp {
 
   init(_ flags: Flags, as role: PeerIdentity.Role, forService: Bool = false) throws {
     self.flags = flags
-    directory = try SetUpDirectory(flags)
+    directory = try SetUpDirectory(flags, setsUp: true)
     usesService = forService || !flags.isGiven("config") && !flags.isGiven("data-dir") && PackagedService.isInstalled
     if usesService, geteuid() != 0 {
       throw StartFailure(

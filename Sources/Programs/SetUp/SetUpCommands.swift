@@ -1,3 +1,4 @@
+import APIClient
 import Base
 import Configuration
 import Crypto
@@ -199,5 +200,10 @@ func commandEnvironment(_ flags: Flags) throws -> [(name: String, value: String)
 }
 
 private func printEnvironment(_ flags: Flags) throws {
+  // The variables of a client without a certificate would be wrong once it has one.
+  if let reason = try WaitingFile.reason(in: SetUpDirectory(flags).path) {
+    printText(reason, to: STDERR_FILENO)
+    return
+  }
   try printResult(commandEnvironment(flags).map { "export \($0.name)=\($0.value.forShell)\n" }.joined())
 }

@@ -9,9 +9,11 @@ import Glibc
 import Joining
 
 extension SetUpDirectory {
-  /// Uses the directory that `--config` names, or the user's default.
-  init(_ flags: Flags) throws(StartFailure) {
-    guard let given = flags.ifGiven("config", flags.string) ?? Self.usual?.path, !given.isEmpty else {
+  /// Uses the directory that `--config` names, or else the one in which `nomad` finds this host's agent. A command that
+  /// `setsUp` an agent takes the user's default instead, which is the one that the service reads.
+  init(_ flags: Flags, setsUp: Bool = false) throws(StartFailure) {
+    let usual: String? = setsUp ? Self.usual?.path : directoryOfLocalAgent(environment)
+    guard let given = flags.ifGiven("config", flags.string) ?? usual, !given.isEmpty else {
       throw StartFailure(sentence: "there is no directory for the configuration; name one with --config")
     }
     self.init(path: given.absolute)

@@ -230,9 +230,9 @@ extension GossipMachine {
         effects: &effects)
       if stream.role == .inbound {
         if [.undecryptable, .encryptedWithoutKey].contains(reason) {
-          lastKeyMismatch = (stream.peer.host, true, now)
+          recordKeyMismatch(of: stream.peer.host, isEncrypted: true, at: now)
         } else if reason == .notEncrypted, stream.reader.buffer.first == GossipMessageKind.pushPull.rawValue {
-          lastKeyMismatch = (stream.peer.host, false, now)
+          recordKeyMismatch(of: stream.peer.host, isEncrypted: false, at: now)
         }
         sendError(reason.text, on: stream, effects: &effects)
       } else {
@@ -296,5 +296,14 @@ extension GossipStream {
     case .exchange(let isJoin, _): isJoin
     case .inbound, .probe: false
     }
+  }
+}
+
+extension GossipMachine {
+  private static let keyMismatchesMax: Int = 16
+
+  fileprivate mutating func recordKeyMismatch(of host: IPAddress, isEncrypted: Bool, at now: Instant) {
+    keyMismatches =
+      keyMismatches.filter { $0.host != host }.suffix(Self.keyMismatchesMax - 1) + [(host, isEncrypted, now)]
   }
 }

@@ -39,8 +39,8 @@ public struct GossipMachine {
   /// Addresses of nodes that we do not answer.
   var blockedAddresses: Set<SocketAddress> = []
   static let blockedAddressesMax = 256
-  /// The last peer whose stream was encrypted with another key, or in contrast to ours not at all.
-  public internal(set) var lastKeyMismatch: (host: IPAddress, isEncrypted: Bool, at: Instant)?
+  /// The last peers whose streams were encrypted with another key, or in contrast to ours not at all; the latest last.
+  public internal(set) var keyMismatches: [(host: IPAddress, isEncrypted: Bool, at: Instant)] = []
   /// Whether this member has announced that it leaves the pool.
   public internal(set) var hasLeft = false
   /// Set before a leave: the gossip interval becomes `leaveGossipInterval`, so that the last messages go out soon.

@@ -109,6 +109,8 @@ public struct JoinAcceptor: Sendable {
 
   var authority: ClusterAuthority
   var rotation = Rotation()
+  /// The hosts that were refused for good, with the reasons. The owner empties this list.
+  public var refusals: [(host: IPAddress, reason: String)] = []
   /// Whether this is the cluster's first server, on which `nomadd init` ran.
   private let isFirstServer: Bool
   /// The uses that this server counts by itself: of tokens that are bound to it, and on the first server also of tokens
@@ -171,6 +173,7 @@ public struct JoinAcceptor: Sendable {
         connections[id]?.state = .reading(frame)
         return
       }
+      try request.requireRegion(authority.region)
       if !request.authority.isEmpty {
         authenticate(request, on: id, connection, at: now.instant, &effects)
       } else if request.certificate.isEmpty {
@@ -409,6 +412,7 @@ public struct JoinAcceptor: Sendable {
   mutating func refuse(_ id: ConnectionID, _ sentence: String, at now: Instant, _ effects: inout Effects) {
     let from = connections[id].map { "\($0.from)" } ?? ""
     effects.log.logRateLimited(.warn, "join", "refused a host", ["from": from, "reason": sentence], at: now)
+    if let host = connections[id]?.from.host { refusals.append((host, sentence)) }
     finish(id, JoinReply(refusal: sentence), &effects)
   }
 

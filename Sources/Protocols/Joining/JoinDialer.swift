@@ -37,10 +37,12 @@ public struct JoinDialer: Sendable {
   private enum State {
     /// Waiting between two rounds over the servers. Next: `dialing` or `done`.
     case pausing(until: Instant)
-    /// Connecting to a server. Next: `asking`, `dialing`, `pausing` or `done`.
+    /// Connecting to a server. Next: `asking`, `declining`, `dialing`, `pausing` or `done`.
     case dialing(ConnectionID, until: Instant)
     /// Waiting for the response. Next: `dialing`, `pausing` or `done`.
     case asking(ConnectionID, JoinFrame, until: Instant)
+    /// Telling a server of another region why it is not asked. Next: `dialing`, `pausing` or `done`.
+    case declining(ConnectionID, reason: String, until: Instant)
     case done(Result<JoinGrant, JoinFailure>)
   }
 
@@ -103,7 +105,7 @@ public struct JoinDialer: Sendable {
   /// When `handleTimeout` must be called next.
   public var deadline: Instant? {
     switch state {
-    case .pausing(let until), .dialing(_, let until), .asking(_, _, let until): until
+    case .pausing(let until), .dialing(_, let until), .asking(_, _, let until), .declining(_, _, let until): until
     case .done: nil
     }
   }
@@ -119,10 +121,14 @@ public struct JoinDialer: Sendable {
       return tryNextServer("it is \(peer), not a server", isRetryable: false, at: now, &effects)
     }
     if let region, !peer.isNamed(.server, of: region) {
-      return tryNextServer(
-        "it serves the region \(peerRegion.quoted), but this host is configured for \(region.quoted); "
-          + "remove that setting",
-        isRetryable: false, at: now, &effects)
+      var notice = JoinRequest(name: name)
+      notice.wantedRegion = region
+      effects.outbox.send(id, bytes: JoinFrame.wrapping(notice))
+      let reason: String =
+        "it serves the region \(peerRegion.quoted), and this host's region is \(region.quoted); use --region "
+        + "\(peerRegion) or region = \(peerRegion.quoted) here, or name a server of \(region.quoted)"
+      state = .declining(id, reason: reason, until: now + Self.dialTimeout)
+      return
     }
     do throws(CryptoError) {
       effects.outbox.send(id, bytes: JoinFrame.wrapping(try request(in: session.sessionSecret)))
@@ -136,6 +142,7 @@ public struct JoinDialer: Sendable {
 
   /// Takes a chunk of the reply. A valid grant or a final refusal sets `outcome`; otherwise the next server is asked.
   public mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects) {
+    if endDeclining(id, at: now, &effects) { return }
     guard case .asking(id, var frame, let until) = state else { return }
     do throws(JoinFailure) {
       guard let reply = try frame.add(bytes, of: JoinReply.self) else {
@@ -160,14 +167,18 @@ public struct JoinDialer: Sendable {
   /// Moves on to the next server if this was the connection to the current one.
   public mutating func handleDisconnected(_ id: ConnectionID, _ end: StreamEnd, at now: Instant, effects: inout Effects)
   {
-    guard owns(id) else { return }
+    guard owns(id), !endDeclining(id, at: now, &effects) else { return }
     // Forgets the closed connection, so that `tryNextServer` does not abort it.
     state = .pausing(until: now)
     switch end {
     case .tls(.untrusted(let reason), _):
       hasMetUntrustedPeer = true
+      // The time of day is left out, so that a host that keeps asking can report the same failure once.
       let sentence =
-        if case .token(let token) = credential, token.terms == .ofClientSecret {
+        if let time = reason.firstRange(of: ", and it is ") {
+          "its certificate is not valid by this host's clock: \(reason[..<time.lowerBound]); compare the clocks with "
+            + "`date -u` on both hosts, and set the wrong one"
+        } else if case .token(let token) = credential, token.terms == .ofClientSecret {
           "it has another secret than this host, or `nomadd rotate-ca` has ended this one, and `nomadd join` with a "
             + "token adds hosts: \(reason); nothing was sent to it"
         } else if case .token = credential {
@@ -194,6 +205,7 @@ public struct JoinDialer: Sendable {
   /// Gives up on a silent server, or starts the next round after a pause. Does nothing before `deadline`.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     guard let deadline, deadline <= now else { return }
+    if let connection, endDeclining(connection, at: now, &effects) { return }
     guard case .pausing = state else {
       return tryNextServer("it does not answer; check the address and firewalls", isRetryable: true, at: now, &effects)
     }
@@ -207,7 +219,7 @@ public struct JoinDialer: Sendable {
 
   private var connection: ConnectionID? {
     switch state {
-    case .dialing(let id, _), .asking(let id, _, _): id
+    case .dialing(let id, _), .asking(let id, _, _), .declining(let id, _, _): id
     case .pausing, .done: nil
     }
   }
@@ -237,6 +249,13 @@ public struct JoinDialer: Sendable {
     self.isRetryable = self.isRetryable || isRetryable
     position += 1
     dial(at: now, &effects)
+  }
+
+  /// Whatever a server of another region does with the notice, its region is the cause. False in any other state.
+  private mutating func endDeclining(_ id: ConnectionID, at now: Instant, _ effects: inout Effects) -> Bool {
+    guard case .declining(id, let reason, _) = state else { return false }
+    tryNextServer(reason, isRetryable: false, at: now, &effects)
+    return true
   }
 
   private mutating func end(_ result: Result<JoinGrant, JoinFailure>, _ effects: inout Effects) {

@@ -30,6 +30,8 @@ struct JoinRequest: Record {
   var awaited: AgentIdentity?
   /// Set by the first server of a new region that federates with this one.
   var newRegion: NewRegion?
+  /// Sent without any credential to a server of another region than this one, so that it can tell its operator.
+  var wantedRegion: String = ""
 
   mutating func declare(_ field: inout Fields) {
     field("Authority", &authority, .omitEmpty)
@@ -42,6 +44,14 @@ struct JoinRequest: Record {
     field("Request", &request, .omitEmpty)
     field("Terms", &terms, .omitEmpty)
     field("Trusted", &trusted, .omitEmpty)
+    field("WantedRegion", &wantedRegion, .omitEmpty)
+  }
+
+  /// Throws if the host has only come to say that it looks for another region.
+  func requireRegion(_ own: String) throws(JoinFailure) {
+    guard !wantedRegion.isEmpty else { return }
+    let wanted: String = JoinAcceptor.printable(wantedRegion, limit: 64).quoted
+    throw JoinFailure("its region is \(wanted), and this server's is \(own.quoted); start it with --region \(own)")
   }
 
   /// The bytes that the proof covers. `sessionSecret` is known to the two ends of one TLS session alone, so a proof is

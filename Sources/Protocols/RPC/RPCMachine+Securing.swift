@@ -56,6 +56,8 @@ extension RPCMachine {
   /// The handshake of one of our connections has succeeded.
   public mutating func handleSecured(_ id: ConnectionID, _ peer: TLSPeer, at now: Instant) {
     guard let slot = slots[id] else { return }
+    // A dialer's handshake succeeds before the peer has judged its certificate.
+    if !connections[slot].isDialer { failedHandshakes.forget(connections[slot].peer.host) }
     if connections[slot].stage == .securingJoiner {
       pending.events.append(.joinConnection(id, from: connections[slot].peer, peer))
       return forget(slot)
@@ -102,16 +104,20 @@ extension RPCMachine {
     switch bytes.byte(at: 0) {
     case TLSHandshake.agentByte where certificate == nil:
       guard let tls = configuration.tls else {
+        failedHandshakes.record(peer.host, .serverLacksTLS, at: now)
         return refuse(
           "TLS connection attempted, server not configured for TLS", "set tls.rpc on all agents, or on none")
       }
       return secure(.acceptAgent(region: tls.verifiesNames ? tls.region : nil), .securing)
     case TLSHandshake.joinerByte where certificate == nil:
       guard configuration.tls?.acceptsJoiners == true else {
+        failedHandshakes.record(peer.host, .serverLacksTLS, at: now)
         return refuse("a host wants to join, but this server has no CA key", "join at a server made by nomadd init")
       }
       return secure(.acceptJoiner, .securingJoiner)
     case _ where certificate == nil && configuration.tls?.isUpgrading == false:
+      // Anything else is no agent, but a health check or a port scanner.
+      if FirstByte(rawValue: bytes.byte(at: 0)) != nil { failedHandshakes.record(peer.host, .peerLacksTLS, at: now) }
       return refuse(
         "non-TLS connection attempted with RequireTLS set",
         "give that agent a certificate and tls.rpc, or set tls.rpc_upgrade_mode here until it has them")

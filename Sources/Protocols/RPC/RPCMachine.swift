@@ -31,6 +31,8 @@ public struct RPCMachine: Sendable {
   private(set) var totalBufferedBytes = 0
   /// By how much the windows of all streams exceed their first size.
   public private(set) var totalWindowGrowth = 0
+  /// The hosts that cannot connect to us, for the status.
+  public internal(set) var failedHandshakes: FailedHandshakes = .init()
   var nextSequence: UInt64 = 1
   /// Small frames (ACK, window, FIN, ping) of the current connection; they are sent together with its next data.
   var control: [UInt8] = []
@@ -107,6 +109,9 @@ public struct RPCMachine: Sendable {
     _ id: ConnectionID, _ end: StreamEnd, at now: Instant, effects: inout Effects
   ) {
     guard let slot = slots[id] else { return }
+    if case .tls(let failure, let peer) = end, !connections[slot].isDialer {
+      failedHandshakes.record(failure, of: peer.host, isJoiner: connections[slot].stage == .securingJoiner, at: now)
+    }
     var isDialFailure = connections[slot].stage == .dialing
     // A TLS rejection arrives after our side of the handshake, but counts as a failed dial because the peer has read no
     // request.

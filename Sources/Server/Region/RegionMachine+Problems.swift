@@ -113,7 +113,17 @@ extension RegionMachine {
       .map(\.gossipName).sorted()
   }
 
+  /// Whether the failure of a call to another server comes from the dates of a certificate: this server's finding, or
+  /// the peer's alert. "bad certificate" also stands for a wrong name, but servers accept those of all regions.
+  private static func blamesDates(_ failure: String) -> Bool {
+    [", and it is ", "(bad certificate)", "(certificate expired)"].contains { failure.contains($0) }
+  }
+
   func addProblems(to report: inout QuorumReport) {
+    if report.voters == 0, bootstrap.failureReasons.values.contains(where: Self.blamesDates) {
+      report.remarks += " A certificate is not valid by the clock of one of these servers."
+      report.remedy = "Compare the servers' clocks with 'date -u', and set the wrong one."
+    }
     let copies = serversWithDuplicateIDs
     if !copies.isEmpty {
       report.remarks += " A data directory was copied: \(copies.joined(separator: ", ")) have the same ID."

@@ -41,8 +41,9 @@ extension RegionMachine {
       "\(host) was turned away at the \(port.rawValue) port, because it is public and there is no TLS. If it is yours, "
         + "'nomad server join \(host)' on this server admits it."
     }
-    if let (host, isEncrypted, at) = membership.gossip.lastKeyMismatch, now.instant - at < Self.mismatchRetention,
-      !directory.all.contains(where: { $0.status == .alive && $0.address.host == host && !host.isLoopback })
+    for (host, isEncrypted, at) in membership.gossip.keyMismatches.sorted(by: { "\($0.host)" < "\($1.host)" })
+    where now.instant - at < Self.mismatchRetention
+      && !directory.all.contains(where: { $0.status == .alive && $0.address.host == host && !host.isLoopback })
     {
       let difference: String =
         gatesGossip

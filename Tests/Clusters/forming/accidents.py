@@ -187,7 +187,8 @@ def test_client_follows_its_name(options):
     new = server(options, 2, expected=1).start()
     hosts.write_text("127.0.0.12 servers.test\n")
     eventually(lambda: expect([(node["Name"], node["Status"]) for node in new.ask("nodes")], [("idle", "ready")]))
-    eventually(lambda: expect_in(new.begin(options.cli, ["status"]).communicate()[0], "turns away 127.0.0.22."))
+    eventually(lambda: expect_in(new.begin(options.cli, ["status"]).communicate()[0], "turns away 127.0.0.22.",
+                                 "nomadd rebuild"))
     expect_in(sandbox.processes().values(), "/bin/sleep 987 ")
 
 

@@ -57,7 +57,7 @@ struct RebuildCommand {
       throw StartFailure(sentence: "a rebuild sets up the service nomadd; install the package, and use sudo")
     }
     self.flags = flags
-    directory = try SetUpDirectory(flags)
+    directory = try SetUpDirectory(flags, setsUp: true)
     source = try RebuildSource(flags)
   }
 

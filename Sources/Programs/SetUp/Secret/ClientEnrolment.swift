@@ -1,3 +1,4 @@
+import APIClient
 import Base
 import Configuration
 import Crypto
@@ -42,6 +43,7 @@ struct ClientEnrolment {
     let former: PrivateKey? = found.isComplete ? try? SmallFile(directory.key).decoded(PrivateKey.init(pem:)) : nil
     let key: PrivateKey = try former.flatMap { isCopy ? nil : $0 } ?? .generate()
     var reported: Set<String> = []
+    let waitingFile: WaitingFile? = .init(in: directory.path)
     while !hasJoined {
       let addresses = try discoverAddresses(of: entries) { $0 }
       var failures: [String] = addresses.failures
@@ -72,6 +74,7 @@ struct ClientEnrolment {
       for failure in failures where reported.count < 256 && reported.insert(failure).inserted {
         printNote("\(heading): \(failure)")
       }
+      waitingFile?.say(heading, failures)
       // A service that is not ready would hold up the boot, and be restarted after a while.
       try notifier?.ready(status: "\(heading): \(failures.joined(separator: "; "))")
       try notifier?.handleTimeout(at: Loop.monotonicNow())

@@ -158,6 +158,9 @@ final class FailureAdvisor {
       return "The address has no port, so it means \(address.port); set \(setting) to \(usual)."
     }
     if address.text == Address.default {
+      if let reason = directoryOfLocalAgent(environment).flatMap(WaitingFile.reason) {
+        return reason.split(separator: "\n").map { String($0).withoutControls() }.joined(separator: "\n")
+      }
       return "No agent listens on \(address.authority). Start one ('nomadd init --client', or 'nomadd --dev' to try it "
         + "out), or set \(setting) to the address of one, such as http://10.0.0.1:4646."
     }

@@ -28,8 +28,8 @@ enum OverviewReads {
     let backups = core.backupReports.overview(alive: core.region.directory.localAlive, at: core.now)
     // While the cluster forms, the strangers are among its remarks.
     let strangers: [String] = cluster.state == .forming ? [] : core.region.notesOnStrangers.map { "strangers: " + $0 }
-    let turnedAway =
-      query.caller.rights.allows(.read, on: .node) ? core.turnedAwayClients.notes(at: core.now.instant) + strangers : []
+    let showsHosts: Bool = query.caller.rights.allows(.read, on: .node)
+    let turnedAway: TurnedAwayClients.Report = showsHosts ? core.turnedAwayClients.report(core) : .init()
     // A diagnostic scan decodes parts of many records, so it moves off the event loop at a smaller size than a list
     // does.
     var reading = PreparedRead(lacksState ? nil : .everything, index: max(1, state.lastIndex), isLong: size > 200) {
@@ -38,7 +38,8 @@ enum OverviewReads {
       if lacksState, query.caller.identity != .unchecked { overview.grants.identity = "unknown" }
       if cluster.state != .ready { overview.asOf = lastContact?.unixMilliseconds ?? overview.changedAt }
       overview.add(backups)
-      overview.notes += turnedAway
+      turnedAway.add(to: &overview)
+      if showsHosts { overview.notes += strangers }
       return EncodedFields(reply: .overview, overview)
     }
     reading.prefersLeader = !core.replica.hasCaughtUp && !core.region.raft.hasCaughtUp
@@ -96,10 +97,15 @@ extension DiagnosticScan {
     of state: StateStore, zones: TimeZones, at now: WallTime, for rights: Rights = .management,
     ofJobs isWanted: (Job) -> Bool = { _ in true }
   ) {
-    state.forEachNode { add(NodeOutline(rights.isTenant ? $0.shown(toTenantWith: rights, in: state) : $0)) }
+    let loadTests = LoadTests(in: state)
+    state.forEachNode { node in
+      if !loadTests.owns(node) {
+        add(NodeOutline(rights.isTenant ? node.shown(toTenantWith: rights, in: state) : node))
+      }
+    }
     var others: Set<JobKey> = []
     state.forEachJob { job in
-      guard isWanted(job) else { return _ = others.insert(job.key) }
+      guard isWanted(job), !loadTests.owns(job.key) else { return _ = others.insert(job.key) }
       let source = state.submission(of: job.key, version: job.version)?.source
       add(JobOutline(job, versions: state.versions(of: job.key), source: source, zones: zones, at: now))
     }

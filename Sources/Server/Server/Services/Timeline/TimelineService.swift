@@ -244,7 +244,9 @@ extension TimelineScan {
       }
     }
     var scan = TimelineScan(after: index)
+    let loadTests = LoadTests(in: state)
     func add(_ allocation: Allocation) {
+      guard !loadTests.owns(allocation.jobKey) else { return }
       scan.add(allocation)
       guard let old = allocation.previousAllocation.flatMap({ state.allocation($0) }) else { return }
       scan.add(allocation, replacing: old, on: old.nodeID.flatMap { state.node(NodeID($0)) })
@@ -257,14 +259,18 @@ extension TimelineScan {
     } else {
       for id in allocations.keys.sorted() { allocations[id].map(add) }
     }
-    for key in jobs.sorted() {
+    for key in jobs.sorted() where !loadTests.owns(key) {
       scan.add(versions: state.versions(of: key)) { state.submission(of: key, version: $0)?.source }
     }
-    for id in deployments.sorted() { state.deployment(id).map { scan.add($0) } }
+    for deployment in deployments.sorted().compactMap({ state.deployment($0) }) where !loadTests.owns(deployment.jobKey)
+    {
+      scan.add(deployment)
+    }
     // The overview reports a record that cannot be read. Its reboots then count as unplanned.
     let run = nodes.isEmpty ? nil : try? OwnTables.reboot.row(in: state)
     for id in nodes.sorted() {
-      state.node(id).map { scan.add($0, planned: run?.reboot(of: id)) { state.allocations(on: id) } }
+      guard let node = state.node(id), !loadTests.owns(node) else { continue }
+      scan.add(node, planned: run?.reboot(of: id)) { state.allocations(on: id) }
     }
     return scan
   }
@@ -273,6 +279,7 @@ extension TimelineScan {
 extension TimelineService {
   /// Adds what the leader has carried out, after this turn.
   static func tell(_ entry: TimelineEntry, _ core: inout ServerCore) {
+    guard !LoadTests(in: core.replica.state).owns(JobKey(namespace: entry.namespace, id: entry.jobID)) else { return }
     core.offLoop("timeline", in: .replies) {
       entry
     } then: { server, entry, effects in
