@@ -42,7 +42,7 @@ records="job/bench-0,job/bench-0/deployment,var/a,node/$(first_id nodes),allocat
 # curl repeats a request for each number in the fragment. The first group has what all requests share.
 {
   record ask "$api/job/bench-0/summary#[1-20000]"
-  record "$programs/nomad-bench" rpc -method heartbeat -write-each -duration 1s
+  record "$programs/nomad-bench" rpc -address 127.0.0.1:4647 -method heartbeat -write-each -duration 1s
   record ask "$api/{$records}#[1-4000]"
   record ask "$api/{jobs,allocations,evaluations}?per_page=2#[1-3000]"
   record scale -name more -steps deliver,requests,events

@@ -6,7 +6,6 @@
 The rows are the functions in `ROWS`, and --size changes `SIZES`. --output keeps the reports.
 A missed target is printed, and fails nothing. Every measurement gets new servers.
 """
-import json
 import os
 import pathlib
 import re
@@ -85,8 +84,9 @@ class Table:
     def rpc(self, cluster, words, figure):
         leader, flags = cluster.leader(), " ".join(cluster.authority.issue("client").flags)
         words = (f"rpc {words} -address {leader.address}:4647 -pid {leader.process.pid} {flags} "
-                 f"-duration {self.size.rpc_seconds}s -json -")
-        return statistics.median(json.loads(Bench(self.options, words).end(0))[figure] for _ in range(self.size.rounds))
+                 f"-duration {self.size.rpc_seconds}s -json report.json")
+        runs = (Bench(self.options, words, cluster.environment) for _ in range(self.size.rounds))
+        return statistics.median(run.end(0) and run.report[figure] for run in runs)
 
     def scale(self, words, row):
         """`scale` starts one server of each program, without TLS and ACLs."""

@@ -20,13 +20,15 @@ def cost(site, number, program, is_secure, options):
     if is_secure:
         server.settings += site.authority.issue("server").block() + "\nacl { enabled = true }"
         server.context = site.user.context()
-        words += site.authority.issue("client").flags
+        words += [*site.authority.issue("client").flags, "-tls-server-name", "server.global.nomad"]
     server.start()
     if is_secure:
         server.token = eventually(lambda: server.ask("acl/bootstrap", method="POST"))["SecretID"]
     site.formed([server])
     words += ["-pid", str(server.process.pid), *options]
-    reports = [json.loads(server.run(f"{site.programs}/nomad-bench", words)) for _ in range(ROUNDS)]
+    # The output also has a line on the nodes that were removed.
+    outputs = [server.run(f"{site.programs}/nomad-bench", words) for _ in range(ROUNDS)]
+    reports = [json.loads(output[output.index("{"):output.rindex("}") + 1]) for output in outputs]
     server.kill()
     return statistics.median(report["serverMicrosPerCall"] for report in reports)
 

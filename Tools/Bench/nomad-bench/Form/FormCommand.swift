@@ -1,7 +1,6 @@
 import Base
 import Flags
 import Harness
-import JSON
 
 /// `nomad-bench form`: how fast and how reliably agents form a cluster.
 struct FormCommand {
@@ -32,7 +31,10 @@ struct FormCommand {
       Option("failover", help: "Kill the leader at the end of each round and measure the time to the next one."),
       Option("secure", help: "Repeat each round with a secret, and compare its first write with the open cluster."),
       Option("grow", help: "Start a further server at the end of each round, and measure until all clients know it."),
-      Option("free-ports", help: "Free ports on 127.0.0.1 instead of default ports on addresses of 127.64.0.0/10."),
+      Option(
+        "free-ports",
+        help: "Free ports on 127.0.0.1 instead of default ports on addresses of 127.64.0.0/10. Implied beside an agent."
+      ),
       Option("retry-interval", .string, "<duration>", "retry_interval of the servers. Default: the agent's"),
       Option("extra-config", .string, "<file>", "File with text to add to every agent's configuration."),
       Option("settle", .duration, "<duration>", default: "1s", "Idle time before memory is measured."),
@@ -40,9 +42,7 @@ struct FormCommand {
       Option(
         "poll", .duration, "<duration>", default: "3ms",
         "Delay between a response and the next request to the same agent."),
-      Option(
-        "json", .string, "<file>",
-        "Write the result as JSON to this file; - writes to standard output, without the table."),
+      .json,
       Option("median-budget", .duration, "<duration>", "Fail if the median time to agreement exceeds this."),
       Option("worst-budget", .duration, "<duration>", "Fail if the longest time to agreement exceeds this."),
       Option(
@@ -116,33 +116,5 @@ struct FormCommand {
 
   private func progress(_ line: String) {
     StandardError.print(line)
-  }
-}
-
-/// Prints the result of a measurement. With `-json` it is also written to that file, or printed alone on standard
-/// output.
-func tell(text: String, of report: Any, _ flags: Flags) throws {
-  let path = flags.string("json")
-  let json = properties(of: report).sorted.text(pretty: true)
-  if path == "-" { return print(json, terminator: "") }
-  if !path.isEmpty { try FileText.write(json, to: path) }
-  print(text, terminator: "")
-}
-
-/// A report as JSON, with the names of its properties as keys. Those that are nil are left out.
-func properties(of value: Any) -> JSONValue {
-  let mirror = Mirror(reflecting: value)
-  let parts = mirror.children.map { JSONObject.Member(name: $0.label ?? "", value: properties(of: $0.value)) }
-  switch mirror.displayStyle {
-  case .optional: return parts.first?.value ?? .null
-  case .collection: return .array(parts.map(\.value))
-  case .struct: return .object(JSONObject(members: parts.filter { !$0.value.isNull }))
-  default: break
-  }
-  switch value {
-  case let flag as Bool: return .bool(flag)
-  case let number as Double: return .number(number)
-  case let count as any BinaryInteger: return .integer(Int64(clamping: count))
-  default: return .string("\(value)")
   }
 }

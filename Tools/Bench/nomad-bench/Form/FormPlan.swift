@@ -53,7 +53,8 @@ struct FormPlan {
     failover = flags.bool("failover")
     comparesSecure = flags.bool("secure")
     grows = flags.bool("grow")
-    freePorts = flags.bool("free-ports")
+    // An agent of this host has the default ports on all addresses.
+    freePorts = flags.bool("free-ports") || (try? Loopback.address()) == nil
     settle = flags.duration("settle")
     timeout = flags.duration("timeout")
     pollPause = flags.duration("poll")

@@ -7,14 +7,14 @@ import HTTP
 import Harness
 import Reactor
 
-/// `nomad-bench clean`: removes what runs of `load` have left behind.
+/// `nomad-bench clean`: removes what other commands have left behind.
 struct CleanCommand {
   static let command = Command(
-    "nomad-bench clean", synopsis: "Remove what a killed load test has left in a cluster", usage: "[options] [<run>]",
+    "nomad-bench clean", synopsis: "Remove what a killed test has left in a cluster", usage: "[options] [<run>]",
     help: """
-      Removes the jobs, nodes, node pool and namespace of each run of 'nomad-bench load' that
-      has ended, and nothing else. A run that may still be going on is removed only if you
-      name it. The cluster is found as by 'nomad'.
+      Removes the jobs, nodes, node pool and namespace of each run of 'load' or 'rpc' that has
+      ended, and the fake nodes of 'scale -address' and 'write' with their jobs. A run that may
+      still be going on is removed only if you name it. The cluster is found as by 'nomad'.
       """,
     arguments: .anywhere, options: [Option("standby", help: "")] + TargetCluster.options)
 
@@ -58,7 +58,8 @@ struct CleanCommand {
     if let unknown = flags.arguments.first(where: { !runs.map(\.scope.name).contains($0) }) {
       throw BenchFailure("\(unknown.quoted) is no run of 'nomad-bench load' in this region; see 'nomad namespace list'")
     }
-    if runs.isEmpty { progress.say("No load test has left anything in this region.") }
+    let hadLeftovers: Bool = try flags.arguments.isEmpty && removeLeftovers(through: api, progress)
+    if runs.isEmpty, !hadLeftovers { progress.say("No load test has left anything in this region.") }
     var isComplete = true
     for (scope, meta) in runs where flags.arguments.isEmpty || flags.arguments.contains(scope.name) {
       do {
@@ -76,9 +77,23 @@ struct CleanCommand {
     if !isComplete { throw ExitStatus(1) }
   }
 
+  /// Removes the fake nodes that belong to no run, and the jobs that can run nowhere else. False if there are none.
+  private func removeLeftovers(through api: APIPool, _ progress: ProgressLine) throws -> Bool {
+    let nodes: [JSONValue] = try (api.ask(.init("/v1/nodes")).array ?? []).filter(LoadRequests.isLeftover)
+    guard !nodes.isEmpty else { return false }
+    let jobs: [JSONValue] = try (api.ask(.init("/v1/jobs")).array ?? []).filter {
+      $0.texts("Datacenters") == [LoadRequests.datacenter]
+    }
+    for job in jobs { try api.ask(.init("/v1/job/\(job.text("ID").percentEncoded())?purge=true", method: "DELETE")) }
+    for node in nodes { try api.ask(.init("/v1/node/\(node.text("ID"))/purge", method: "PUT")) }
+    progress.say("Removed \(quantity(nodes.count, "fake node")) and \(quantity(jobs.count, "job")) of no run.")
+    return true
+  }
+
   private func mayBeRunning(_ scope: RunScope, _ meta: JSONValue, _ api: APIPool) throws -> Bool {
     if meta.text("host") == Self.host, let pid = Int(meta.text("pid")) {
-      return (try? FileText.read("/proc/\(pid)/cmdline"))?.contains("\0load\0") == true
+      let words: String = (try? FileText.read("/proc/\(pid)/cmdline")) ?? ""
+      return words.contains("\0load\0") || words.contains("\0rpc\0")
     }
     return try api.ask(scope.nodes(#"and Status == "down""#)).array?.isEmpty != false
   }

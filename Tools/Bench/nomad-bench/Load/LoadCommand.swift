@@ -54,6 +54,7 @@ struct LoadCommand {
       Option("step", .integer(1...1000), "<percent>", default: "50", "How much a ramp grows each time."),
       Option("up-to", .integer(1...100_000), "<n>", default: "100000", "Where a ramp ends at the latest."),
       Option("report", .string, "<name>", "Write <name>.html and <name>.json. Default: the run's name", aliases: ["o"]),
+      .json,
       Option("label", .string, "<text>", "What reports call this run. Default: the servers' program"),
       Option("threads", .string, "", "", aliases: ["t"], use: .ignored("one thread drives all clients")),
       Option("latency", .switch, "", "", use: .ignored("percentiles are always printed")),
@@ -105,7 +106,7 @@ struct LoadCommand {
     var report = measured
     if flags.isGiven("label") { report.label = flags.string("label") }
     let name = flags.ifGiven("report", flags.string) ?? report.run
-    print(report.text + "\n")
+    try tell(text: report.text + "\n\n", of: report, flags)
     fflush(nil)
     try FileText.write(report.json, to: name + ".json")
     try FileText.write(ReportPage([report]).html, to: name + ".html")

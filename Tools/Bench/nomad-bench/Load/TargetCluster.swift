@@ -3,6 +3,7 @@ import Base
 import Crypto
 import Descriptors
 import Flags
+import Glibc
 import HTTP
 import Reactor
 
@@ -52,6 +53,8 @@ struct TargetCluster {
   private var client: APIClient
   /// The configuration of the agent at the given address.
   private let agent: JSONValue
+  /// Its name in gossip, if it is a server.
+  private let memberName: String
   /// That of a server, if one can be asked.
   private var serverConfiguration: JSONValue?
 
@@ -60,7 +63,9 @@ struct TargetCluster {
     for setting in Self.settings { overrides[setting.variable] = flags.ifGiven(setting.flag, flags.string) }
     if let url { overrides["NOMAD_ADDR"] = url }
     client = try Self.makeClient(overrides)
-    agent = try Self.get("/v1/agent/self", from: client)["config"] ?? .null
+    let own: JSONValue = try Self.get("/v1/agent/self", from: client)
+    agent = own["config"] ?? .null
+    memberName = own["member"]?.text("Name") ?? ""
     region = client.region.isEmpty ? agent.text("Region") : client.region
     client.region = region
     if hasACLs, try Self.get("/v1/acl/token/self", from: client).text("Type") != "management" {
@@ -90,6 +95,39 @@ struct TargetCluster {
   func makeTLSContext(forFleet: Bool) throws -> TLSContext {
     let credentials = forFleet && handshake != nil ? try fleetCredentials() : client.tls.credentials
     return try TLSContext(trusting: client.tls.authorities, showing: credentials)
+  }
+
+  /// Without a name, it is the server at the given address, or else the first.
+  func server(named name: String?) throws(BenchFailure) -> Server {
+    guard let name else { return servers.first { $0.name == memberName } ?? servers[0] }
+    guard let server = servers.first(where: { [name, name + "." + region].contains($0.name) }) else {
+      throw BenchFailure("no live server is named \(name.quoted); see 'nomad server members'")
+    }
+    return server
+  }
+
+  /// Runs `body` with a namespace and a node pool of its own, and then removes them with all that is in them. If this
+  /// process is killed, another does that.
+  func withScope(_ body: (RunScope, inout RandomSource) throws -> Void) throws {
+    var random = RandomSource(seed: try Loop.randomSeed())
+    let scope = RunScope(using: &random)
+    let standby = try CleanCommand.startStandby(for: scope, in: self)
+    let outcome = Result {
+      let record = scope.record(region: region, host: CleanCommand.host, pid: getpid())
+      for kind in ["namespace", "node/pool"] {
+        do throws(ClientError) {
+          _ = try client.send("POST", "/v1/\(kind)/\(scope.name)", body: Array(record.utf8))
+        } catch {
+          throw BenchFailure(error.text)
+        }
+      }
+      try body(scope, &random)
+    }
+    let loop = try BenchLoop(tls: makeTLSContext(forFleet: false))
+    defer { loop.end() }
+    try CleanCommand.remove(scope, through: APIPool(self, on: loop), on: loop, ProgressLine(on: loop))
+    kill(standby, SIGKILL)
+    try outcome.get()
   }
 
   // MARK: Finding

@@ -11,7 +11,7 @@ struct CompareCommand {
     arguments: .anywhere,
     options: [
       Option("html", .string, "<file>", "Also write a page with both runs in each chart."),
-      Option("svg", .string, "<file>", "Also write the main charts as an image."),
+      Option("svg", .string, "<file>", "Also write the main charts as an image."), .json,
     ])
 
   let flags: Flags
@@ -28,8 +28,9 @@ struct CompareCommand {
     if reports[0].label == reports[1].label {
       for position in reports.indices { reports[position].label = flags.arguments[position] }
     }
-    print(ReportTable(comparing: reports[0], with: reports[1]).text)
-    for report in reports { print("\n" + wrapped("\(report.label): \(report.verdict)", at: 100)) }
+    let verdicts: [String] = reports.map { "\n" + wrapped("\($0.label): \($0.verdict)", at: 100) + "\n" }
+    let table: String = ReportTable(comparing: reports[0], with: reports[1]).text
+    try tell(text: table + "\n" + verdicts.joined(), of: reports, flags)
     let page = ReportPage(reports)
     if flags.isGiven("html") { try FileText.write(page.html, to: flags.string("html")) }
     if flags.isGiven("svg") { try FileText.write(LineChart.svg(Array(page.charts.prefix(3))), to: flags.string("svg")) }

@@ -14,27 +14,32 @@ struct CrowdCommand {
       turn: it includes a turn of this program. Exits 1 if it is longer than -turn-budget.
       """,
     options: [
-      Option("address", .string, "<ip:port>", default: "127.0.0.1:4647", "The server's RPC address."),
-      Option("region", .string, "<name>", default: "global", "The server's region."),
       Option("connections", .integer(1...100_000), "<n>", default: "2000", "Number of connections."),
-      Option("turn-budget", .duration, "<duration>", "Fail if a ping waits longer than this."),
-    ] + BenchAccess.options)
+      Option("turn-budget", .duration, "<duration>", "Fail if a ping waits longer than this."), .json,
+    ] + TargetServer.options)
+
+  /// Times are in milliseconds.
+  private struct Report {
+    let connections: Int, redials: Int, pings: Int
+    let elapsedMillis: Double, p50Millis: Double, p99Millis: Double, maxMillis: Double
+  }
 
   let flags: Flags
 
   func run() throws {
-    guard let target = SocketAddress(flags.string("address")) else {
-      throw FlagError.misuse("-address must be an IP address with a port")
-    }
-    let crowd = try Crowd(target, BenchAccess(flags, region: flags.string("region")))
+    let target = try TargetServer(flags, needsCluster: false)
+    let crowd = try Crowd(target.address, target.access)
     defer { crowd.end() }
     let elapsed = try crowd.arrive(flags.integer("connections"))
-    let waits = [0.5, 0.99].map { crowd.waits.quantile($0) } + [crowd.waits.maximum]
-    print(
-      "\(flags.integer("connections")) connections in \(decimal(elapsed.milliseconds, places: 0)) ms, "
-        + "\(crowd.redials) dialed again; \(crowd.waits.count) pings meanwhile: "
-        + zip(["p50", "p99", "max"], waits).map { "\($0) \(decimal($1.milliseconds, places: 1)) ms" }.joined(
-          separator: ", "))
+    let waits: [Double] = ([0.5, 0.99].map { crowd.waits.quantile($0) } + [crowd.waits.maximum]).map(\.milliseconds)
+    let report = Report(
+      connections: flags.integer("connections"), redials: crowd.redials, pings: Int(crowd.waits.count),
+      elapsedMillis: elapsed.milliseconds, p50Millis: waits[0], p99Millis: waits[1], maxMillis: waits[2])
+    let times: [String] = zip(["p50", "p99", "max"], waits).map { "\($0) \(decimal($1, places: 1)) ms" }
+    let text: String =
+      "\(report.connections) connections in \(decimal(report.elapsedMillis, places: 0)) ms, \(report.redials) dialed "
+      + "again; \(report.pings) pings meanwhile: \(times.joined(separator: ", "))\n"
+    try tell(text: text, of: report, flags)
     guard flags.ifGiven("turn-budget", flags.duration).map({ crowd.waits.maximum <= $0 }) ?? true else {
       throw ExitStatus(1)
     }

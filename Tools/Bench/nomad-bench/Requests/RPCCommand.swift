@@ -18,12 +18,12 @@ struct RPCCommand {
       from each address of 127.64.0.0/10, and prints what they cost the memory of -pid.
       Exits 1 if a call failed.
 
-      All but ping leave their fake nodes behind, so use a server that can be wiped.
-      'nomad-bench load' is for a cluster that is in use.
+      The cluster is found as by 'nomad-bench load'. The fake nodes have their own node
+      pool, and are removed at the end, also after Ctrl-C. -address may also be the RPC
+      port as <ip>:<port>, whose server must have its HTTP API on the port below.
       """,
     options: [
       Option("method", .choice(LoadMethod.allCases.map(\.rawValue)), "", default: "ping", "Requests to send."),
-      Option("address", .string, "<ip:port>", default: "127.0.0.1:4647", "The server's RPC address."),
       Option("connections", .integer(1...100_000), "<n>", default: "4", "Number of connections."),
       Option("streams", .integer(1...256), "<n>", default: "16", "Number of streams per connection."),
       Option(
@@ -31,47 +31,43 @@ struct RPCCommand {
         "Length of the measurement; for idle, how long to hold the connections."),
       Option("write-each", help: "Send each request with a write of its own, not together with others."),
       Option("warm-up", .duration, "<duration>", default: "1s", "Warm-up time before the measurement."),
-      Option("region", .string, "<name>", default: "global", "The server's region."),
       Option(
         "pid", .integer(1...Int(Int32.max)), "<pid>",
         "The server's process ID, to measure its memory and CPU time."),
       Option(
         "probe-disk", .string, "<directory>",
         "Directory on the servers' disk. Also measures how long one fdatasync takes there."),
-      Option(
-        "json", .string, "<file>",
-        "Write the result as JSON to this file; - writes to standard output, without the text."),
-    ] + BenchAccess.options)
+      .json,
+    ] + TargetServer.options)
 
   let flags: Flags
   var method: LoadMethod { LoadMethod(rawValue: flags.string("method")) ?? .ping }
 
   func run() throws {
-    guard let target = SocketAddress(flags.string("address")) else {
-      throw FlagError.misuse("-address must be an IP address with a port")
-    }
     if method == .idle || flags.isGiven("pid"), residentBytes() == nil {
       throw FlagError.misuse("-pid must name the server's process on this host, to measure its memory or CPU time")
     }
-    var report = RPCReport(self)
-    if method == .idle {
-      try measureIdle(target, &report)
+    let target = try TargetServer(flags, needsCluster: method != .ping)
+    var report = RPCReport(self, at: target.address)
+    var requests = LoadRequests(method, region: target.region)
+    if method != .ping, let cluster = target.cluster {
+      try cluster.withScope { scope, random in
+        requests.confine(to: scope, using: &random)
+        try measure(RPCLoad(target.address, requests: requests, access: target.access), &report)
+      }
     } else {
-      try measureCalls(target, &report)
+      try measure(RPCLoad(target.address, requests: requests, access: target.access), &report)
     }
     try tell(text: report.text, of: report, flags)
     guard report.errors == 0 else { throw ExitStatus(1) }
   }
 
-  private func makeLoad(_ target: SocketAddress) throws -> RPCLoad {
-    let region = flags.string("region")
-    return try RPCLoad(
-      target, requests: LoadRequests(method, region: region), access: BenchAccess(flags, region: region))
+  private func measure(_ load: RPCLoad, _ report: inout RPCReport) throws {
+    defer { load.end() }
+    if method == .idle { try measureIdle(load, &report) } else { try measureCalls(load, &report) }
   }
 
-  private func measureCalls(_ target: SocketAddress, _ report: inout RPCReport) throws {
-    let load = try makeLoad(target)
-    defer { load.end() }
+  private func measureCalls(_ load: RPCLoad, _ report: inout RPCReport) throws {
     try load.open(connections: flags.integer("connections"), streams: flags.integer("streams"))
     load.writesEachCall = flags.bool("write-each")
     if method == .heartbeat { try load.callOnce(.register) }
@@ -85,10 +81,8 @@ struct RPCCommand {
     if let spent, let now = processorTime() { report.setProcessorTime(now - spent) }
   }
 
-  private func measureIdle(_ target: SocketAddress, _ report: inout RPCReport) throws {
+  private func measureIdle(_ load: RPCLoad, _ report: inout RPCReport) throws {
     let empty = residentBytes()
-    let load = try makeLoad(target)
-    defer { load.end() }
     try load.open(connections: flags.integer("connections"), streams: 1, spreadsSources: true)
     let connected = residentBytes()
     try load.callOnce(.register)

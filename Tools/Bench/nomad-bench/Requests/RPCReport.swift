@@ -34,9 +34,9 @@ struct RPCReport {
   var serverMicrosPerCall: Double?
   var disk: DiskProbe?
 
-  init(_ command: RPCCommand) {
+  init(_ command: RPCCommand, at target: SocketAddress) {
     method = command.method.rawValue
-    address = command.flags.string("address")
+    address = target.description
     connections = command.flags.integer("connections")
     streams = command.method == .idle ? 1 : command.flags.integer("streams")
   }

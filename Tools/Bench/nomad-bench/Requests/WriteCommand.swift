@@ -11,7 +11,7 @@ struct WriteCommand {
       The class of a node is its version number, which grows. After SIGTERM, unfinished
       writes are retried until they are acknowledged. Then prints the last acknowledged
       version of each node, one "<number> <version>" per line. Exits 1 if that takes
-      longer than -limit. The nodes stay, so use a cluster that can be wiped.
+      longer than -limit. The nodes stay to be checked, until 'nomad-bench clean'.
       """,
     options: [
       Option("servers", .string, "<ip:port,...>", default: "127.0.0.1:4647", "RPC addresses of the servers."),

@@ -51,7 +51,7 @@ struct ScaleCommand {
       Option("http-port", .integer(1...65535), "<port>", default: "4646", "Its HTTP port."),
       Option("region", .string, "<name>", default: "global", "Its region."),
       Option("name", .string, "<prefix>", default: "bench", "Job ID prefix; use a new one for each run."),
-      Option("limit", .duration, "<duration>", default: "10m", "Time limit for each agent and size."),
+      Option("limit", .duration, "<duration>", default: "10m", "Time limit for each agent and size."), .json,
     ] + BenchAccess.options + BenchAccess.httpOptions)
 
   let flags: Flags
@@ -63,14 +63,13 @@ struct ScaleCommand {
     }
     var commands: [String?] = [flags.isGiven("address") ? nil : try agentProgram(flags)]
     if flags.isGiven("beside") { commands.append(flags.string("beside")) }
-    if flags.isGiven("growth"), let other = ["beside", "curve", "steps"].first(where: flags.isGiven) {
+    if flags.isGiven("growth"), let other = ["beside", "curve", "steps", "json"].first(where: flags.isGiven) {
       throw FlagError.misuse("-growth compares one agent with itself, so it does not go with -\(other)")
     }
     guard flags.isGiven("curve") else {
       let size = ScaleSize(nodes: flags.integer("nodes"), jobs: flags.integer("jobs"), count: flags.integer("count"))
       if flags.isGiven("growth") { return try checkGrowth(of: commands[0], from: size) }
-      _ = try measure(commands, size)
-      return
+      return try tell(text: "", of: measure(commands, size), flags)
     }
     var curve = ScaleCurve()
     var allocations = 1000
@@ -81,6 +80,7 @@ struct ScaleCommand {
       allocations *= 10
     }
     try FileText.write(curve.svg, to: flags.string("curve"))
+    try tell(text: "", of: curve.results, flags)
   }
 
   private func checkGrowth(of command: String?, from size: ScaleSize) throws {
@@ -108,7 +108,7 @@ struct ScaleCommand {
       defer { run.end() }
       return ScaleResult(agent: try run.agentName(), column: number, size: size, figures: try run.measure())
     }
-    print(ScaleResult.table(results) + "\n")
+    tellEarly(ScaleResult.table(results) + "\n", flags)
     return results
   }
 
@@ -129,7 +129,7 @@ struct ScaleCommand {
     let results = try EverydayRequests.measure(agents).enumerated().map { column, figures in
       ScaleResult(agent: names[column], column: column, size: size, figures: figures)
     }
-    print(ScaleResult.table(results) + "\n")
+    tellEarly(ScaleResult.table(results) + "\n", flags)
     return results
   }
 

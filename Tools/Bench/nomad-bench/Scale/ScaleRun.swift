@@ -140,6 +140,11 @@ final class ScaleRun {
   private var jobIDs: [String] { (0..<size.jobs).map { "\(name)-\($0)" } }
 
   private func registerNodes() throws {
+    // The steps fill the state for good, and some restore it or collect its garbage.
+    let present: [JSON] = server == nil ? try api.ask([.init("/v1/nodes")])[0].elements : []
+    guard present.allSatisfy({ $0["Datacenter"].text == LoadRequests.datacenter }) else {
+      throw BenchFailure("this cluster has real hosts, and scale needs one that can be wiped; use 'nomad-bench load'")
+    }
     let streams = min(size.nodes, 250)
     try nodes.open(connections: (size.nodes + streams - 1) / streams, streams: streams)
     try nodes.callOnce(.register)

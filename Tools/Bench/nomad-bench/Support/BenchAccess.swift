@@ -19,9 +19,12 @@ struct BenchAccess {
   private(set) var context: TLSContext?
   private var region = ""
 
-  var handshake: TLSHandshake? { context == nil ? nil : .dialServer(region: region, orPlain: false) }
+  private(set) var handshake: TLSHandshake?
 
-  init() {}
+  init(context: TLSContext? = nil, handshake: TLSHandshake? = nil) {
+    self.context = context
+    self.handshake = handshake
+  }
 
   init(_ flags: Flags, region: String) throws {
     self.region = region
@@ -37,6 +40,7 @@ struct BenchAccess {
     guard let credentials = TLSContext.Credentials(chain: chain, key: try read("client-key", PrivateKey.init(pem:)))
     else { throw FlagError.misuse("-client-key is not the key of -client-cert") }
     context = try TLSContext(trusting: read("ca-cert", Certificate.all(inPEM:)), showing: credentials)
+    handshake = .dialServer(region: region, orPlain: false)
   }
 
   /// A connection to a server's API, as `httpOptions` say.
