@@ -13,7 +13,7 @@ import Testing
     "JobFile/Functions/Secrets.swift", "JobFile/Functions/YAMLEvents.swift", "Allocations/Shared.swift",
     "Dashboard/WebUIFiles.swift", "/Descriptors/", "APIClient/AgentConnection.swift", "Routes/RoutesTask.swift",
     "Programs/SetUp/", "APIClient/LocalAgent.swift", "Migration/RepositoryFile.swift",
-    "GRPC/GRPCCall.swift", "/SQLite/",
+    "GRPC/GRPCCall.swift", "/SQLite/", "APIClient/WaitingFile.swift",
   ]
 
   @Test func `nothing in Sources traps on purpose`() {

@@ -1,3 +1,4 @@
+import Base
 import Descriptors
 import Glibc
 
@@ -10,7 +11,7 @@ package final class WaitingFile {
   /// Nil if the file cannot be made, which costs only the explanation.
   package init?(in directory: String) {
     path = Self.path(in: directory)
-    descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_NOFOLLOW | O_CLOEXEC, 0o644)
+    descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0o644)
     guard descriptor >= 0, flock(descriptor, LOCK_EX) == 0 else { return nil }
     say("Waiting for a server that admits this client", [])
   }
@@ -24,7 +25,10 @@ package final class WaitingFile {
   /// Replaces the text by a heading and the failures of the last attempt.
   package func say(_ heading: String, _ failures: [String]) {
     let text: String = heading + (failures.isEmpty ? "." : ":") + failures.map { "\n  " + $0 }.joined()
-    if ftruncate(descriptor, 0) == 0 { _ = Descriptor.writeAll(Array(text.utf8), to: descriptor) }
+    // One write covers the former text, so that a reader never finds the file empty.
+    let padding: [UInt8] = .init(
+      repeating: UInt8(ascii: " "), count: max(0, lseek(descriptor, 0, SEEK_END) - text.utf8.count))
+    if lseek(descriptor, 0, SEEK_SET) == 0 { _ = Descriptor.writeAll(Array(text.utf8) + padding, to: descriptor) }
   }
 
   /// Why the agent of this configuration directory waits; nil if none does.
@@ -34,7 +38,7 @@ package final class WaitingFile {
     defer { close(descriptor) }
     guard flock(descriptor, LOCK_SH | LOCK_NB) != 0, errno == EWOULDBLOCK else { return nil }
     let text = String(decoding: (try? readFile(path(in: directory))) ?? [], as: UTF8.self)
-    return "This host's agent runs, and answers once it has joined. " + text
+    return "This host's agent runs, and answers once it has joined. " + text.trimmed()
   }
 
   private static func path(in directory: String) -> String { directory + "/waiting" }
