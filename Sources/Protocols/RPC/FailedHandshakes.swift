@@ -20,6 +20,7 @@ public struct FailedHandshakes: Sendable {
 
   /// A host that is turned away asks again within fifteen seconds.
   public static let retention: Interval = .seconds(40)
+  /// Further hosts are not recorded while this many have failed within `retention`.
   public static let hostsMax: Int = 1024
 
   private var hosts: [IPAddress: (cause: Cause, at: Instant)] = [:]
