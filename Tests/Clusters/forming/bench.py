@@ -25,6 +25,7 @@ def test_the_load_tool_leaves_nothing(options):
     expect(bench("load -clients 5 -duration 2s -report first")["stages"][0]["clients"], 5)
     expect(len(bench("compare first.json first.json")), 2)
     expect(bench("form -servers 1 -rounds 1 -settle 10ms")["failures"], [])
+    expect(bench("gossip -rounds 1 -duration 50ms")[0]["peer"], "libuv echo")
     expect_in(server.run(f"""eval "$(nomadd env)"; {options.bin}/nomad-bench scale -address 127.0.0.1:4647 -https \\
         -ca-cert $NOMAD_CACERT -client-cert {TLS}/agent.pem -client-key {TLS}/agent-key.pem -token $NOMAD_TOKEN""", 1),
               "has real hosts")
@@ -48,4 +49,7 @@ def test_clean_removes_what_scale_has_left(options):
     results = server.run(f"{scale} -json - 2>errors")
     expect(json.loads(results)[0]["figures"][0]["figure"]["name"], "placed")
     expect_in(server.run(f"{bench} clean"), "2 fake nodes and 2 jobs")
+    written = json.loads(server.run(f"timeout --preserve-status 2 {bench} write -streams 1 -json - 2>errors"))
+    expect(len(written), len(server.api("/v1/nodes")))
+    expect_in(server.run(f"{bench} clean"), "fake node")
     expect((server.api("/v1/nodes"), server.api("/v1/jobs")), ([], []))

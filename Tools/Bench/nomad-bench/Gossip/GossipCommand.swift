@@ -29,6 +29,7 @@ struct GossipCommand {
       Option(
         "least-of-peer", .decimal, "<times>", default: "0",
         "Fail if ours is not at least this many times as fast as each -peer."),
+      .json,
     ])
 
   let flags: Flags
@@ -49,6 +50,17 @@ struct GossipCommand {
 
     var rates: [Double] { results.map { Double($0.answers) / Double($0.elapsed) * 1e9 }.sorted() }
     var median: Double { rates.isEmpty ? 0 : rates[rates.count / 2] }
+  }
+
+  private struct Row {
+    let peer: String
+    let medianPerSecond: Double
+    let bestPerSecond: Double
+    let medianMicroseconds: Double
+    let p99Microseconds: Double
+    let lost: Int
+    let ofEcho: Double
+    let processorMicroseconds: Double
   }
 
   func run() throws {
@@ -133,21 +145,28 @@ struct GossipCommand {
       String(repeating: " ", count: max(1, width - text.count)) + text
     }
     func head(_ text: String) -> String { text + String(repeating: " ", count: max(1, 16 - text.count)) }
-    print(
-      "round trips per second, \(outstanding) outstanding, \(flags.integer("rounds")) rounds of "
-        + GoDuration.text(flags.duration("duration")) + ":")
-    let heads = ["median", "best", "median us", "p99 us", "lost", "of echo", "CPU us"]
-    print("  " + head("peer") + heads.map { cell($0, 11) }.joined())
     let echo = contestants[0].median
-    for one in contestants {
+    let rows = contestants.map { one in
       let middle = one.results.sorted { $0.median < $1.median }[one.results.count / 2]
+      return Row(
+        peer: one.name, medianPerSecond: one.median, bestPerSecond: one.rates.last ?? 0,
+        medianMicroseconds: Double(middle.median) / 1000, p99Microseconds: Double(middle.p99) / 1000,
+        lost: one.results.reduce(0) { $0 + Int($1.lost) }, ofEcho: one.median / max(1, echo),
+        processorMicroseconds: one.costs.sorted()[one.costs.count / 2])
+    }
+    let heads = ["median", "best", "median us", "p99 us", "lost", "of echo", "CPU us"]
+    var lines = [
+      "round trips per second, \(outstanding) outstanding, \(flags.integer("rounds")) rounds of "
+        + GoDuration.text(flags.duration("duration")) + ":",
+      "  " + head("peer") + heads.map { cell($0, 11) }.joined(),
+    ]
+    for row in rows {
       let cells = [
-        decimal(one.median, places: 0), decimal(one.rates.last ?? 0, places: 0),
-        decimal(Double(middle.median) / 1000, places: 1), decimal(Double(middle.p99) / 1000, places: 1),
-        "\(one.results.reduce(0) { $0 + $1.lost })", decimal(one.median / max(1, echo), places: 2),
-        decimal(one.costs.sorted()[one.costs.count / 2], places: 1),
+        decimal(row.medianPerSecond, places: 0), decimal(row.bestPerSecond, places: 0),
+        decimal(row.medianMicroseconds, places: 1), decimal(row.p99Microseconds, places: 1), "\(row.lost)",
+        decimal(row.ofEcho, places: 2), decimal(row.processorMicroseconds, places: 1),
       ]
-      print("  " + head(one.name) + cells.map { cell($0, 11) }.joined())
+      lines.append("  " + head(row.peer) + cells.map { cell($0, 11) }.joined())
     }
     let others = contestants.filter { one in flags.strings("peer").contains { $0.hasPrefix("\(one.name)=") } }
     let ours = contestants.filter { ["our member", "nomadd"].contains($0.name) }
@@ -155,11 +174,12 @@ struct GossipCommand {
     for one in ours {
       for other in others {
         let ratio = one.median / max(1, other.median)
-        print("\(one.name) / \(other.name): \(decimal(ratio, places: 2))")
+        lines.append("\(one.name) / \(other.name): \(decimal(ratio, places: 2))")
         isSlow = isSlow || ratio < flags.decimal("least-of-peer")
       }
       isSlow = isSlow || one.median < flags.decimal("least-of-echo") * echo
     }
+    try tell(text: lines.joined(separator: "\n") + "\n", of: rows, flags)
     if isSlow { throw ExitStatus(1) }
   }
 }

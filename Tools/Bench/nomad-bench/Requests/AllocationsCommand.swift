@@ -13,7 +13,9 @@ struct AllocationsCommand {
       Counts the memory allocations of a pool member for gossip packets without news.
       Exits 1 if there are any. Only an optimised build can pass.
       """,
-    options: [Option("rounds", .integer(1...1_000_000_000), "<n>", default: "1000", "Number of packets of each kind.")])
+    options: [
+      Option("rounds", .integer(1...1_000_000_000), "<n>", default: "1000", "Number of packets of each kind."), .json,
+    ])
 
   let flags: Flags
   private var rounds: Int { flags.integer("rounds") }
@@ -37,11 +39,14 @@ struct AllocationsCommand {
       Kind(name: "malformed", packet: [0x04, 0x81, 0xC1]),
     ]
     var isClean = true
+    var rows: [(packet: String, allocations: UInt64, answers: Int)] = []
     for kind in kinds {
       let (allocations, answers) = measure(kind)
-      print("\(kind.name): \(allocations) allocations and \(answers) answers for \(rounds) packets")
+      tellEarly("\(kind.name): \(allocations) allocations and \(answers) answers for \(rounds) packets", flags)
+      rows.append((kind.name, allocations, answers))
       isClean = isClean && allocations == 0 && answers == kind.answers * rounds
     }
+    try tell(text: "", of: rows, flags)
     if !isClean { throw ExitStatus(1) }
   }
 

@@ -18,7 +18,7 @@ struct WriteCommand {
       Option("streams", .integer(1...256), "<n>", default: "16", "Number of writing streams per server."),
       Option("pause", .duration, "<duration>", default: "20ms", "Pause between writes of idle streams."),
       Option("versions", .integer(1...1_000_000), "<n>", default: "10", "Number of versions per node."),
-      Option("limit", .duration, "<duration>", default: "60s", "Time limit for the last writes."),
+      Option("limit", .duration, "<duration>", default: "60s", "Time limit for the last writes."), .json,
     ] + BenchAccess.options)
 
   let flags: Flags
@@ -33,7 +33,8 @@ struct WriteCommand {
     defer { writers.end() }
     while signals.next() == nil { writers.run(for: .milliseconds(100)) }
     let isDone = writers.finish(within: flags.duration("limit"))
-    for (node, version) in writers.acknowledged.sorted(by: { $0.key < $1.key }) { print(node, version) }
+    let rows = writers.acknowledged.sorted { $0.key < $1.key }.map { (node: $0.key, version: $0.value) }
+    try tell(text: rows.map { "\($0.node) \($0.version)\n" }.joined(), of: rows, flags)
     guard isDone else {
       StandardError.print("nomad-bench: unacknowledged writes: \(writers.obstacles)")
       throw ExitStatus(1)

@@ -1,4 +1,5 @@
 import Base
+import Flags
 import Harness
 
 /// `nomad-bench scale -growth`: whether a request whose answer stays the same size costs more in a larger state.
@@ -15,7 +16,7 @@ struct GrowthCheck {
   private static let control = "filtered allocations"
 
   /// Prints the server's processor time for each request in both states. Throws if one has grown too much.
-  func run() throws {
+  func run(_ flags: Flags) throws {
     var inSmall: [(figure: Figure, value: Double)] = []
     var inLarge: [(figure: Figure, value: Double)] = []
     var grown: [String] = []
@@ -32,11 +33,11 @@ struct GrowthCheck {
       if median.large > Self.ratioMax * median.small { grown.append(first.key) }
     }
     let larger = "with \(ScaleResult.rounded(Double(large.size.allocations)))"
-    print(
-      ScaleResult.table([
-        ScaleResult(agent: "that state", column: 0, size: small.size, figures: inSmall),
-        ScaleResult(agent: larger, column: 1, size: large.size, figures: inLarge),
-      ]))
+    let results = [
+      ScaleResult(agent: "that state", column: 0, size: small.size, figures: inSmall),
+      ScaleResult(agent: larger, column: 1, size: large.size, figures: inLarge),
+    ]
+    try tell(text: ScaleResult.table(results) + "\n", of: results, flags)
     guard grown.contains(Self.control) else {
       throw LoadFailure.refused("not even \(Self.control.quoted) has grown, so this run shows nothing; raise -growth")
     }

@@ -63,7 +63,7 @@ struct ScaleCommand {
     }
     var commands: [String?] = [flags.isGiven("address") ? nil : try agentProgram(flags)]
     if flags.isGiven("beside") { commands.append(flags.string("beside")) }
-    if flags.isGiven("growth"), let other = ["beside", "curve", "steps", "json"].first(where: flags.isGiven) {
+    if flags.isGiven("growth"), let other = ["beside", "curve", "steps"].first(where: flags.isGiven) {
       throw FlagError.misuse("-growth compares one agent with itself, so it does not go with -\(other)")
     }
     guard flags.isGiven("curve") else {
@@ -93,7 +93,7 @@ struct ScaleCommand {
     let small = try ScaleRun(command, size, [], flags)
     defer { small.end() }
     _ = try small.measure()
-    try GrowthCheck(small: (size, small.prepareRequests()), large: (larger, large.prepareRequests())).run()
+    try GrowthCheck(small: (size, small.prepareRequests()), large: (larger, large.prepareRequests())).run(flags)
   }
 
   /// One agent after the other, and their table.
