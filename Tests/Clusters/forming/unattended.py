@@ -92,7 +92,10 @@ def test_a_group_replaces_every_server_twice(options):
     first, *_ = [group.launch() for _ in range(3)]
     derived = first.run("nomadd secret --client --secret-file cluster.secret")
     count = int(dict(each.split("=") for each in options.size).get("clients", 2))
-    clients = [group.start(group.boot(f"client{number}"), CLIENT, derived) for number in range(count)]
+    clients = [group.boot(f"client{number}") for number in range(count)]
+    for client in clients:
+        (client.config / "tasks.hcl").write_text('plugin "raw_exec" {\n  config {\n    enabled = true\n  }\n}\n')
+        group.start(client, CLIENT, derived)
     first.await_cluster(group.servers, clients)
     tasks = first.run_job("sleeper", 8642, count)
     token = json.loads(first.run("nomad acl token create -type management -json"))["SecretID"]

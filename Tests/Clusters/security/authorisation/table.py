@@ -116,6 +116,7 @@ def refuses_page(agent, target, token):
 def is_refused(place, agent, row, token):
     thing = place.fill(next(thing for start, thing in THINGS.items() if row.path[4:].startswith(start)))
     path, _, query = row.path.partition("?")
+    query += "=erase" if query == "removal" else ""
     query += "&task=t&path=/a&offset=0&version=0&allocID=<alloc>&action=a" + ("&type=stdout" if "/fs/" in path else "")
     query += "&node=<node>" if path.startswith("/v1/volume/csi/") else ""
     query += "&name=<alloc>.former-1" if path.endswith("/former-copy") else ""
