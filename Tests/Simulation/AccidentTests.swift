@@ -13,12 +13,32 @@ import Testing
 
   /// After a change to the scenario, `make sim-flaws` finds other seeds.
   @Test(arguments: [
-    (PlantedBug.joinLimitEndsMembers, UInt64(2)), (.movedVoterEvictsAnother, 26), (.formerAddressNotDialled, 29),
-    (.ownAddressIsFinal, 155), (.restartForgetsFailed, 146), (.slowEntryHoldsUpAll, 10), (.idleClientStays, 42),
-    (.strangersAreAdmitted, 1),
+    (PlantedBug.joinLimitEndsMembers, UInt64(2)), (.movedVoterEvictsAnother, 26), (.ownAddressIsFinal, 155),
+    (.restartForgetsFailed, 146), (.slowEntryHoldsUpAll, 10), (.idleClientStays, 1), (.strangersAreAdmitted, 1),
+    (.leaderNeverDoubts, 1), (.metClusterIsForgotten, 1), (.healthyWithoutVote, 1),
   ])
   func `the scenario finds each fault that was once there`(plantedBug: PlantedBug, seed: UInt64) {
     #expect(!ScenarioResult.run(AccidentScenario(seed: seed, plantedBug: plantedBug)).violations.isEmpty)
+  }
+
+  /// Few seeds of the scenario leave a server's own former address as the only link.
+  @Test(arguments: [nil, PlantedBug.formerAddressNotDialled])
+  func `a server that has moved finds another at its former address`(plantedBug: PlantedBug?) throws {
+    let story = Story { plan in
+      plan.join = []
+      plan.adjust = { $0.region.testOverrides.plantedBug = plantedBug }
+    }
+    let (first, second) = (story.servers[0], story.servers[1])
+    for server in story.servers { story.simulation.start(server) }
+    _ = story.simulation.join(first, to: story.servers.dropFirst().map(\.plan.gossipAddress))
+    try story.wait("a cluster") { story.servers.allSatisfy { $0.server?.state.cluster != nil } }
+    story.run(.seconds(5))
+    for server in story.servers { story.simulation.crash(server) }
+    story.simulation.move(first, to: AgentPlan.host(50))
+    story.simulation.move(second, to: AgentPlan.host(0))
+    for server in [first, second] { story.simulation.start(server) }
+    let hasLeader = story.simulation.run(for: .minutes(5), step: .seconds(1)) { story.leader != nil }
+    #expect(hasLeader == (plantedBug == nil))
   }
 
   @Test func `servers that differ in their region say so`() throws {
