@@ -131,9 +131,9 @@ public final class OperationScenario: Scenario {
     simulation.demand("every job runs as it should", within: Self.jobTime, step: .seconds(1)) {
       jobs.defect(clients: clients)
     }
-    // The nodes of the load send no heartbeats, and are all down a while later.
+    // The nodes of the load send no heartbeats. They are most of the nodes, so the leader doubts for five minutes.
     simulation.demand(
-      "silent nodes are down", within: .seconds(60) + .milliseconds(50) * load.nodeCount, step: .seconds(1)
+      "silent nodes are down", within: .minutes(6) + .milliseconds(50) * load.nodeCount, step: .seconds(1)
     ) {
       load.areNodesDown && lostClients.allSatisfy { servers[0].status(ofNode: $0.nodeID) ?? "down" == "down" }
         ? nil : "some are not"
