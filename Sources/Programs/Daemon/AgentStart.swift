@@ -361,7 +361,12 @@ struct AgentStart {
     result.region.release = ProgramVersion.own
     result.region.gossipAdvertise = resolved.advertiseSerf
     result.region.rpcAdvertise = resolved.advertiseRPC
-    if !resolved.bindSerf.host.isUnspecified { result.region.ownGossipAddresses = [resolved.bindSerf] }
+    if resolved.bindSerf.host.isUnspecified {
+      result.region.otherGossipAddresses = HostFacts.current.interfaces
+        .map { SocketAddress($0.address, port: resolved.bindSerf.port) }.filter { $0 != resolved.advertiseSerf }
+    } else {
+      result.region.ownGossipAddresses = [resolved.bindSerf]
+    }
     result.region.gossipBindPort = resolved.bindSerf.port
     result.region.stopwatch = .real
     result.region.reducedSize = (try? ServerSecrets(configuration))?.reducedSize

@@ -8,6 +8,8 @@ public struct GossipConfiguration: Sendable {
   public var name: [UInt8]
   /// The address announced to peers.
   public var address: SocketAddress
+  /// The addresses besides `address` at which this member listens. No other member can have one of them.
+  public var otherAddresses: [SocketAddress] = []
   /// Our own listening port, which is also assumed for a peer whose message omits the port.
   public var bindPort: UInt16
   /// The encoded tags announced at start; at most 512 bytes.

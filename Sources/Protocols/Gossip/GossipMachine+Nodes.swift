@@ -124,6 +124,14 @@ extension GossipMachine {
     var takesOverName = false
     let record = nodes[id]
     if record.address != address {
+      if namesFormerAddress(alive) {
+        guard now >= nextRefutationResendAt else { return }
+        nextRefutationResendAt = now + configuration.urgentGossipSpacing
+        return leaveFormerAddress(incarnation: alive.incarnation, at: now, effects: &effects)
+      }
+      // What a third member repeats from before a move is no claim.
+      let isHearsay = id != localID && peer?.host != host && alive.incarnation < record.incarnation
+      if isHearsay, record.state == .alive, above.isAddressChange(of: record, alive) { return }
       let reclaimTime = configuration.deadNodeReclaimTime
       // The replacement of a lost server need not wait until the dead record is forgotten, which takes a minute more.
       let isReplacement = record.compatibility == .neighbour && above.compatibility(of: alive.metadata) == .neighbour

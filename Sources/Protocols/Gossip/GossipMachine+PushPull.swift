@@ -87,13 +87,20 @@ extension GossipMachine {
       }
       var offset = 0
       var position = 0
+      var formerIncarnation: UInt32?
       for _ in 0..<header.nodes {
         var length = 0
         let entry = try PushPullNode(list.extracting(offset..<list.byteCount), length: &length)
         offset += length
         if isAlreadyKnown(entry, next: &position) { continue }
+        if entry.state == .alive, namesFormerAddress(AliveMessage(entry)) {
+          formerIncarnation = entry.incarnation
+          continue
+        }
         mergeNode(entry, from: peer, at: now, above: &above, effects: &effects)
       }
+      // Only now are all members known that must hear of it.
+      if let formerIncarnation { leaveFormerAddress(incarnation: formerIncarnation, at: now, effects: &effects) }
     } catch {
       warnThrottled(.malformed, from: peer, at: now, effects: &effects)
       return .refused("malformed node list")

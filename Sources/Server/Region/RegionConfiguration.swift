@@ -25,6 +25,8 @@ public struct RegionConfiguration: Sendable {
   public var gossipAdvertise: SocketAddress
   /// Further gossip addresses of this server: what the listener is bound to.
   public var ownGossipAddresses: [SocketAddress] = []
+  /// The gossip port on the host's other addresses, if the listener is bound to all of them.
+  public var otherGossipAddresses: [SocketAddress] = []
   /// The RPC address that is advertised to clients.
   public var rpcAdvertise: SocketAddress
 

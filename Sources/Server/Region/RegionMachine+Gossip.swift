@@ -18,6 +18,7 @@ extension RegionMachine {
         changed = note(member, &effects) || changed
         // The name is free now. The other server that claimed it would learn that only at its next state exchange, in
         // up to 30 seconds.
+        nameConflicts[member.name] = nil
         if let claimant = nameClaimants.removeValue(forKey: member.name) {
           _ = membership.join([claimant], at: now.instant, effects: &effects)
         }

@@ -298,6 +298,7 @@ extension MembershipConfiguration {
       gossip: .wan(name: configuration.gossipName, address: configuration.gossipAdvertise),
       tags: ServerEntry.tags(of: configuration, announcement))
     result.localAddresses = configuration.ownGossipAddresses
+    result.gossip.otherAddresses = configuration.otherGossipAddresses
     result.rejoinAfterLeave = configuration.rejoinAfterLeave
     result.federation = configuration.federation
     result.gossip.stopwatch = configuration.stopwatch

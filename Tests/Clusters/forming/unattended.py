@@ -9,8 +9,6 @@ import ssl
 import threading
 import urllib.request
 
-import pytest
-
 from harness import eventually, expect, host, marks, sandbox, wait
 from harness.current import CurrentHost
 
@@ -90,8 +88,6 @@ def write(group, token, acknowledged, done):
 @marks.peers("current_host")
 @marks.lasts(5)
 def test_a_group_replaces_every_server_twice(options):
-    if not options.size:
-        pytest.skip("known issue: a new server with two networks can conflict with itself; --size clients=2 shows it")
     host.prepare(options.bin)
     group = Group()
     first, *_ = [group.launch() for _ in range(3)]

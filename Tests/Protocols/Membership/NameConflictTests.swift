@@ -42,6 +42,24 @@ import Testing
     #expect(others.isEmpty)
   }
 
+  @Test(arguments: [true, false], 1...10)
+  func `a member that still answers at its former address moves only if it listens there`(listens: Bool, seed: Int) {
+    var network = TestNetwork(seed: UInt64(seed))
+    for name in ["a", "b", "c"] { network.start(name, lan: true) }
+    network.join(1, [0])
+    network.join(2, [0])
+    network.run(.milliseconds(20))
+    network.kill(1)
+    network.aliases[TestNetwork.address(1)] = 3
+    network.start("b", lan: true) { $0.gossip.otherAddresses = listens ? [TestNetwork.address(1)] : [] }
+    network.join(3, [0])
+    network.run(.milliseconds(100))
+    for node in [0, 2] {
+      #expect(network.nodes[node].machine.member(named: "b")?.address == TestNetwork.address(listens ? 3 : 1))
+    }
+    #expect(network.allSee("a=alive b=alive c=alive"))
+  }
+
   @Test func `without other members nothing is decided`() throws {
     var network = TestNetwork(seed: 13)
     network.start("b", lan: true)

@@ -50,6 +50,8 @@ struct TestNetwork {
   /// Pairs of nodes that cannot reach each other.
   var cuts: Set<[Int]> = []
   var datagrams = 0
+  /// Further addresses at which a node answers.
+  var aliases: [SocketAddress: Int] = [:]
 
   private var queue: [Event] = []
   private var serial: UInt64 = 0
@@ -234,7 +236,7 @@ struct TestNetwork {
   }
 
   private func index(of address: SocketAddress) -> Int? {
-    nodes.indices.first { Self.address($0) == address }
+    aliases[address] ?? nodes.indices.first { Self.address($0) == address }
   }
 
   private func isLinked(_ a: Int, _ b: Int) -> Bool { !cuts.contains([min(a, b), max(a, b)]) }

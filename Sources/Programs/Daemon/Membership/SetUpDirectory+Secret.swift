@@ -25,7 +25,7 @@ extension SetUpDirectory {
     server.hasCommitted = secrets.hasCommitted
     server.host = given.hostSignature
     // A promise for the first quorum is in `bootstrap`, and binds the ID that has given it.
-    if server.origin?.host != server.host, !secrets.hasFormed, SmallFile.exists(secrets.identityFile.path),
+    if !given.hasSignature(server.origin?.host), !secrets.hasFormed, SmallFile.exists(secrets.identityFile.path),
       !SmallFile.exists(secrets.directory + "/bootstrap"), given.dataDirectory.map(DataDirectory.isInUse) != true
     {
       server.isBlankCopy = try secrets.storedLog().log == .empty
@@ -37,7 +37,14 @@ extension SetUpDirectory {
 
 extension AgentConfiguration {
   /// The value for `ServerOrigin.host`. Copies of an image may share their machine ID and even their name.
-  package var hostSignature: String { "\(HostSystem.machineID ?? "") \(name) \(advertise.serf.host)" }
+  package var hostSignature: String { signature(at: "\(advertise.serf.host)") }
+
+  /// A server that has changed to another address of its host is no copy.
+  fileprivate func hasSignature(_ text: String?) -> Bool {
+    text == hostSignature || HostFacts.current.interfaces.contains { text == signature(at: "\($0.address)") }
+  }
+
+  private func signature(at address: String) -> String { "\(HostSystem.machineID ?? "") \(name) \(address)" }
 
   fileprivate func clientForSecret(holding certificate: Certificate?) throws -> HostState.Client {
     var client = HostState.Client()
