@@ -18,8 +18,8 @@ extension AccidentScenario {
   }
 
   func leaveAlone() {
-    simulation.runJob("everywhere", type: "system", tasks: [.main])
-    simulation.runJob("anywhere", type: "service", tasks: [.main], group: #""Count": 2,"#)
+    simulation.runJob("everywhere", type: "system", tasks: [.main], at: simulation.draw(from: servers))
+    simulation.runJob("anywhere", type: "service", tasks: [.main], group: #""Count": 2,"#, at: leader)
     guard demandInstances() else { return }
     let silence: Silence = plantedBug == .leaderNeverDoubts ? .short : simulation.draw(from: Silence.allCases)
     configuration += ", silence \(silence)"

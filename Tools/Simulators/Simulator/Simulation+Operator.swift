@@ -67,7 +67,9 @@ extension Simulation {
 
   /// Registers a job with one group. `job` and `group` are further members of their JSON objects, each with a comma
   /// at its end.
-  func runJob(_ id: String, type: String, tasks: [TaskRole], job: String = "", group: String = "") {
+  func runJob(
+    _ id: String, type: String, tasks: [TaskRole], job: String = "", group: String = "", at agent: VirtualAgent? = nil
+  ) {
     let list = tasks.map { role in
       role == .poststop ? JobShape.task(role, #""Lifecycle": {"Hook": "poststop"}"#) : JobShape.task(role)
     }
@@ -75,6 +77,6 @@ extension Simulation {
       {"Job": {"ID": "\(id)", "Type": "\(type)", \(job)
         "TaskGroups": [{"Name": "g", \(group) "Tasks": [\(list.joined(separator: ", "))]}]}}
       """
-    demandSuccess("PUT", "/v1/jobs", Array(text.utf8), isRepeatable: true)
+    demandSuccess("PUT", "/v1/jobs", Array(text.utf8), at: agent, isRepeatable: true)
   }
 }
