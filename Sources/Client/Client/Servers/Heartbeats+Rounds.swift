@@ -178,6 +178,13 @@ extension Heartbeats {
       }
     case .failure(let reason, _): failure = diagnose(reason, of: address, &core, &effects)
     }
+    // A connection from before the server's restart must not decide what the operator is told.
+    if case .call(.ended) = failure.cause, serversOnTrial.contains(address),
+      round?.asked.count(where: { $0 == address }) == 1
+    {
+      round?.queue.insert(address, at: 0)
+      return tryNextServer(&core, &effects)
+    }
     round?.failures.append(failure)
     effects.log.log(
       .debug, "client.rpc", "error performing RPC to server", ["error": failure.text, "rpc": kind.method.name])
