@@ -111,6 +111,7 @@ nav:
       - docs/internals/catalog-feed.md
       - docs/internals/private-network.md
       - docs/internals/volume-data.md
+      - docs/internals/mounts.md
       - docs/internals/mirrors.md
       - docs/internals/csi.md
       - docs/internals/images.md

@@ -106,6 +106,7 @@ final class AllocationRemoval {
 
   private static func removeFiles(of id: AllocationID, keepingAt keptPath: String?, _ settings: RunnerSettings) {
     PinnedMounts.releaseAll(of: id, in: settings.allocations)
+    HostSystem.removeTree(ReadOnlyFiles.directory(of: id, in: settings.allocations))
     let path = "\(settings.allocations)/\(id)"
     if let keptPath {
       TaskDirectory.unmountSecrets(in: path)

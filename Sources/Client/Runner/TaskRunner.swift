@@ -148,10 +148,7 @@ public final class TaskRunner {
     privateNetwork?.directLinks = images.blobs.links
     privateNetwork?.tasks = { [unowned self] in tasks.mapValues(\.processes) }
     images.garbageCollector.expected = { [unowned self] in
-      let sources: [TaskID] = tasks.filter { ($0.value as? DockerTask)?.isPreparing == true }.keys.map {
-        TaskID(allocation: $0.allocation, task: $0.task + KeptMounts.sourceSuffix)
-      }
-      return Set((Array(tasks.keys) + awaitingConfig.keys + sources).map(ContainerRequest.name))
+      Set((Array(tasks.keys) + awaitingConfig.keys).map(ContainerRequest.name))
     }
     interpreters.configEvaluated = { [unowned self] in resume($0, with: $1) }
     cores.processes = { [weak self] in self?.processes(of: $0) }
@@ -444,6 +441,7 @@ public final class TaskRunner {
     consul?.close()
     vault?.close()
     images.tasks.close()
+    images.trees.watch.close()
     privateNetwork?.close()
     standby.close(isNeeded: !killingTasks)
     networks.close(removingAll: killingTasks)

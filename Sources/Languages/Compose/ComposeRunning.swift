@@ -26,8 +26,8 @@ public struct ComposeMount: Hashable, Sendable {
   public var isReadOnly = false
   /// The volume's name inside the job; nil for files.
   public var label: String?
-  /// Only a mount of `ComposeRunning` has them.
-  public var files: [File] = []
+  /// Only a mount of `ComposeRunning` has these two; see `MountedFiles.bundles` for the second.
+  public var files: [File] = [], bundles: [String] = []
 
   public init(service: String, target: String) {
     self.service = service
@@ -49,9 +49,6 @@ public struct ComposeRunning {
   public var sources: [String: String] = [:]
   /// The full names of volumes that belong to other applications. A new volume gets none of them.
   public var foreignVolumes: Set<String> = []
-  /// The files that Git does not have and that another checkout has brought, spelled as sources. Where this checkout
-  /// lacks them, they stay as they run.
-  public var foreignFiles: [String] = []
   /// The values of `-host` that this version was released with. They apply unless others are given.
   public var hosts: [String] = []
   /// By host name, where its requests go.

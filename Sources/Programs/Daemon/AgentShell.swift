@@ -205,7 +205,10 @@ final class AgentShell: LoopDelegate {
       guard exitStatus == nil else { return }
       updatePressureAttribute(after: before, at: loop.moment)
       runner?.prefetcher.setDiskShort(measured.engine.map(percent) ?? 0 >= 90)
-      let all = [(FormerCopy.attribute, measured.copies), (KeptImage.attribute, runner?.prefetcher.keptImages ?? "")]
+      let all = [
+        (FormerCopy.attribute, measured.copies), (KeptImage.attribute, runner?.prefetcher.keptImages ?? ""),
+        (KeptContent.attribute, runner?.prefetcher.keptContents ?? ""),
+      ]
       let kept: [NodeAttribute] = all.filter { !$0.1.isEmpty }.map { NodeAttribute($0.0, $0.1) }
       if exchange(&host.kept, with: kept) != kept { agent.setAttributes(kept, of: .copies, at: loop.moment) }
     }

@@ -470,7 +470,7 @@ struct AgentStart {
       NodeAttribute.nomaddMarker, NodeAttribute("unique.hostname", HostSystem.name),
       NodeAttribute(PushedImage.attribute, NomadVersion.architecture),
       VolumeOrder.probeAttribute, NodeAttribute.fetchesImages, NodeAttribute.keepsHistory, KeptPath.attribute,
-      NodeAttribute(Node.nomaddVersionAttribute, ProgramVersion.own),
+      MountedFiles.attribute, NodeAttribute(Node.nomaddVersionAttribute, ProgramVersion.own),
       NodeAttribute(RebootAbility.attribute, HostReboot.ability.rawValue),
       NodeAttribute(VolumeMirror.attribute, DRBD.ability),
     ]

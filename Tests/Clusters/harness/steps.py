@@ -96,7 +96,9 @@ def reported(name):
         failed.append(name)
         places = "".join(traceback.format_tb(error.__traceback__)[1:]).rstrip()
         reason = str(error) if isinstance(error, Failure) else repr(error)
-        record(name, "failed", f"{reason[:2000]}\n{places}", time.monotonic() - start)
+        # A command names itself first, and its error last.
+        shown = reason if len(reason) < 2000 else f"{reason[:500]}\n...\n{reason[-1500:]}"
+        record(name, "failed", f"{shown}\n{places}", time.monotonic() - start)
         raise
     else:
         record(name, "passed", seconds=time.monotonic() - start)

@@ -51,6 +51,12 @@ struct Converted {
   var task: JSONValue? { job["TaskGroups"]?.array?.first?["Tasks"]?.array?.first }
 }
 
+/// Makes a conversion that of a deploy.
+struct NamingSender: ComposeSender {
+  func hasFiles(in mount: ComposeBundle) -> Bool { true }
+  func send(_ mount: ComposeBundle) -> [String] { ["files:committed@sha256:" + String(repeating: "0", count: 64)] }
+}
+
 @Suite struct ConversionTests {
   @Test(arguments: [("", true), ("ports: ['81:81']", false), ("gpus: all", false)])
   func `a release is reverted, and has a canary where two instances can run`(line: String, hasCanary: Bool) throws {
@@ -201,10 +207,10 @@ struct Converted {
     #expect(converted.task?["Config"]?["args"] == ["b"] && !converted.text.contains("port"))
   }
 
-  @Test func `a small folder is sent, and folders with data become volumes`() throws {
+  @Test func `a job file has the files of a folder, and a folder without any is a volume`() throws {
     let converted = try Converted(
-      service: "volumes: ['./sql:/docker-entrypoint-initdb.d', './data:/srv', './new:/new']",
-      ["sql/1.sql": "{{ ${a}", "sql/.gitkeep": "", "data/rows": "1"])
+      service: "volumes: ['./sql:/docker-entrypoint-initdb.d:ro', './data:/srv', './new:/new']",
+      ["sql/1.sql": "{{ ${a}", "sql/.gitkeep": "", "data/.gitkeep": ""])
     let templates = converted.task?["Templates"]?.array ?? []
     #expect(templates.map { $0["EmbeddedTmpl"]?.string } == ["{{ ${a}"])
     #expect(templates.first?["DestPath"] == "local/docker-entrypoint-initdb.d/1.sql")

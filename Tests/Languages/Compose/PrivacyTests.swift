@@ -126,8 +126,8 @@ import Testing
   @Test(arguments: [
     ("privileged: true", "allow_privileged"), ("cap_add: [NET_ADMIN]", "allow_caps"), ("runtime: runsc", "runtimes"),
     ("volumes: ['/run/a.sock:/a']", "belongs to the host"), ("volumes: ['./a.conf:/a.conf']", "does not exist"),
-    ("volumes: ['./public:/www:ro']", "COPY the folder"), ("volumes: ['./public:/www']", "COPY the folder"),
-    ("volumes: ['./public/a.png:/a.png:ro']", "COPY it"), ("ports: ['203.0.113.1:1:1']", "Write 0.0.0.0"),
+    ("volumes: ['./public:/www:ro']", "COPY public"), ("volumes: ['./public:/www']", "COPY public"),
+    ("volumes: ['./public/a.png:/a.png:ro']", "COPY public/a.png"), ("ports: ['203.0.113.1:1:1']", "Write 0.0.0.0"),
     ("ports: ['1-200:1-200']", "at most 128"), ("tmpfs: '/a:exec'", "cannot have exec"),
     ("stop_grace_period: 2h", "1h"),
     ("labels: ['traefik.tcp.routers.a.rule=b']", "only HTTP"), ("logging: {driver: none}", "nomad logs"),
@@ -171,10 +171,12 @@ import Testing
   }
 
   @Test(arguments: [("base", false), ("dev", false), ("final", true)])
-  func `a target before the stage that copies the sources is refused`(target: String, isAccepted: Bool) {
+  func `a target before the stage that copies the sources gets them sent`(target: String, isInImage: Bool) throws {
     let files = ["Dockerfile": "FROM a AS base\nCOPY b.txt .\nFROM base AS dev\nFROM base AS final\nCOPY . ."]
-    let converted = try? Converted("services: {a: {build: {target: \(target)}, volumes: ['.:/a']}}", files)
-    #expect((converted != nil) == isAccepted)
+    let converted = try Converted("services: {a: {build: {target: \(target)}, volumes: ['.:/a']}}", files) {
+      $0.sender = NamingSender()
+    }
+    #expect(converted.text.contains("nomadd_files") != isInImage)
   }
 
   @Test func `long lists, objects and texts of several lines are laid out`() throws {

@@ -122,7 +122,8 @@ import Testing
         php: {image: a, \(keys)}
         worker: {image: a}
       volumes: {site: {}, own: {}}
-      """, ["a.conf": "location / { fastcgi_pass php:9000; } # proxy_pass worker:1"])
+      """, ["a.conf": "location / { fastcgi_pass php:9000; } # proxy_pass worker:1"]
+    ) { $0.sender = NamingSender() }
     #expect(converted.groups.map { $0["Update"]?["Canary"]?.integer == 1 } == [true, has, false])
     #expect(converted.text.contains("private_9000"))
     let pauses = ["volumes: ['own:/a']", "volumes: [/app/uploads]"].contains(keys)

@@ -9,10 +9,10 @@ import Testing
   }
 
   @Test(arguments: [
-    ("a: {build: ., volumes: ['.:/a:ro']}", [""]), ("a: {build: ., volumes: ['.:/build']}", [""]),
+    ("a: {build: ., volumes: ['.:/a:ro']}", [""]), ("a: {build: ., volumes: ['.:/build']}", ["sources sources:/build"]),
     (
       "a: {build: ., volumes: ['.:/a', /a/node_modules, /tmp]}",
-      ["sources sources:/a\nscratch sources:/a/node_modules"]
+      ["a-own:/a/node_modules\na-own:/tmp\nsources sources:/a"]
     ),
     (
       "a: {build: ., volumes: ['.:/a']}, b: {build: ., volumes: ['.:/a:ro']}",
@@ -30,7 +30,7 @@ import Testing
   func `sources that any service may write to are one volume`(services: String, lines: [String]) throws {
     let converted = try convert(services)
     #expect(converted.groups.map { $0["Tasks"]?.array?.first?["Meta"]?["nomadd_kept"]?.string ?? "" } == lines)
-    #expect(converted.result.volumes.map(\.name) == (lines == [""] ? [] : ["shop-sources"]))
+    #expect(converted.result.volumes.count { $0.name == "shop-sources" } == (lines == [""] ? 0 : 1))
     #expect(converted.result.notes.contains { $0.contains("stays on one host") } == (lines != [""]))
   }
 

@@ -1,7 +1,9 @@
+import Archive
 import Base
 import Compose
 import HTTP
 import JobFile
+import Testing
 
 @testable import nomad
 
@@ -89,7 +91,36 @@ struct ModelCheckout {
     }
     workplace.identity = CheckoutIdentity(repository: repository, place: place)
     workplace.tracked = { _ in committed.mapValues { _ in true }.merging(["compose.yaml": true]) { $1 } }
+    (workplace.files, workplace.newSalt) = (ModelFiles(files: files), place)
+    workplace.listed = { path in
+      let names = committed.keys.map { "/shop/" + $0 }.filter { ($0 + "/").hasPrefix(path + "/") }
+      return Dictionary(uniqueKeysWithValues: names.map { (String($0.dropFirst(path.count)), true) })
+    }
     return workplace
+  }
+}
+
+struct ModelFiles: LocalFiles {
+  let files: [String: [UInt8]]
+
+  func examine(_ path: String) -> FilePack.Entry? {
+    if let bytes = files[path] { return FilePack.Entry(.file, mode: 0o644, size: bytes.count, path: "") }
+    return names(in: path).map { _ in FilePack.Entry(.folder, mode: 0, size: 0, path: "") }
+  }
+
+  func names(in folder: String) -> [String]? {
+    let below = files.keys.filter { $0.hasPrefix(folder + "/") }.map { $0.dropFirst(folder.count + 1) }
+    return below.isEmpty ? nil : Array(Set(below.map { String($0.prefix { $0 != "/" }) }))
+  }
+
+  func read(_ path: String, _ range: Range<Int>) -> [UInt8] { Array(files[path, default: []][range]) }
+}
+
+extension Application {
+  init(at workplace: Workplace, hosts: [String]? = nil, _ running: RunningApplication, copy: [String] = []) throws {
+    let choices = try running.record.inputs.mountChoices.adding(copy: copy, keep: [], lose: [], running)
+    try self.init(
+      compose: [], hosts: hosts, at: workplace, running, sender: MountSender(workplace, running, choices: choices))
   }
 }
 
@@ -104,23 +135,33 @@ struct ModelCluster {
   var versions: [Version] = []
   var record: [String: String] = [:]
   var secrets: [String: String] = [:]
+  /// By their references, the packs of the bundles that have been pushed.
+  var store: [String: String] = [:]
   let parsed = ParsedJobs()
   var bug: RunningApplication.PlantedBug?
 
-  func plan(_ design: ApplicationDesign, from checkout: ModelCheckout, hosts: [String]? = nil) throws -> DeployPlan {
+  func plan(_ design: ApplicationDesign, from checkout: ModelCheckout, hosts: [String]? = nil, copy: [String] = [])
+    throws -> DeployPlan
+  {
     var running = RunningApplication(
       name: "shop", namespace: "default", versions: versions.prefix(3).map(\.job),
       variables: "", record: ApplicationRecord(GuardedVariable(path: "", items: record)),
       variable: GuardedVariable(path: "", items: secrets))
     running.plantedBug = bug
-    let application = try Application(
-      compose: [], hosts: hosts, at: checkout.workplace(design, parsed: parsed), running)
+    let application = try Application(at: checkout.workplace(design, parsed: parsed), hosts: hosts, running, copy: copy)
     let isSame = versions.first?.job.json["TaskGroups"] == application.job.json["TaskGroups"]
     return DeployPlan(application, running, diff: DiffView(json: ["Type": isSame ? "None" : "Edited"]))
   }
 
   /// Carries out the first `count` steps.
   mutating func apply(_ plan: DeployPlan, of design: ApplicationDesign, count: Int = .max) {
+    for saved in plan.application.bundles.map(\.bundle.saved) {
+      var bytes: [UInt8] = []
+      for blob in saved.image.blobs.dropFirst() {
+        #expect(throws: Never.self) { try saved.forEachChunk(of: blob.digest, from: 0) { bytes += $1 } }
+      }
+      store[saved.image.reference.text] = String(decoding: bytes.drop { $0 != 0x0A }, as: UTF8.self)
+    }
     for step in plan.steps.prefix(count) {
       switch step {
       case .record(let items): record = items
@@ -144,7 +185,13 @@ struct ModelCluster {
   private var tasks: [TaskView] { versions.first?.job.taskGroups.flatMap(\.tasks) ?? [] }
   var mode: String { value(of: "MODE") ?? "" }
   /// The text of `settings.yml`, if it is mounted.
-  var settings: String? { tasks.flatMap(\.templateTexts).first { $0.hasPrefix("a: ") } }
+  var settings: String? {
+    let texts = (versions.first?.job.taskGroups ?? []).flatMap(files)
+    return texts.compactMap { text in text.firstRange(of: "\na: ").map { String(text[$0.lowerBound...].dropFirst()) } }
+      .first
+  }
+
+  func files(of group: TaskGroupView) -> [String] { group.mountedFiles.flatMap(\.bundles).compactMap { store[$0] } }
 
   var key: String? { value(of: "API_KEY") }
 
@@ -266,6 +313,7 @@ struct DeployHistory {
   /// Whether the author takes anything away, so that a question is in order.
   private func mayLose(from checkout: ModelCheckout, hosts: [String]?) -> Bool {
     guard let running = cluster.versions.first else { return false }
+    if checkout.ignored["pages/a.txt"] != nil, design.owners["./pages"] != nil { return true }
     if let hosts, !running.job.backends.keys.allSatisfy(hosts.contains) { return true }
     if let key = checkout.key, key != cluster.key, setters[cluster.key ?? ""]?.contains(checkout.place) != true {
       return true
@@ -321,9 +369,10 @@ struct DeployHistory {
     }) {
       faults.insert(.nameGone)
     }
-    for task in old.taskGroups.map({ $0.tasks[0] }) where !task.templateTexts.isEmpty {
-      let heir = new.taskGroups.map { $0.tasks[0] }.first { $0.config["image"] == task.config["image"] }
-      if heir?.templateTexts.contains(task.templateTexts[0]) == false { faults.insert(.fileGone) }
+    for group in old.taskGroups {
+      guard let text = cluster.files(of: group).first(where: { $0.contains("\na: ") }) else { continue }
+      let heir = new.taskGroups.first { $0.tasks[0].config["image"] == group.tasks[0].config["image"] }
+      if heir.map(cluster.files)?.contains(text) == false { faults.insert(.fileGone) }
     }
     if cluster.key != before.key, setters[before.key ?? ""]?.contains(checkout.place) != true {
       faults.insert(.secretReplaced)

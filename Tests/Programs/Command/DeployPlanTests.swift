@@ -47,12 +47,12 @@ import Testing
     let cluster = try cluster(design(mounts), from: laptop)
     #expect(try !cluster.plan(design(mounts), from: clone).isChanged)
     clone.committed = ["conf/two": "2"]
-    #expect(try !cluster.plan(design(mounts), from: clone).isChanged)
+    #expect(try cluster.plan(design(mounts), from: clone).losses.isEmpty)
     clone.ignored = ["conf/one": "mine"]
     #expect(try cluster.plan(design(mounts), from: clone).losses.map(\.name) == ["conf"])
     laptop.ignored["conf/one"] = nil
     let plan = try cluster.plan(design(mounts), from: laptop)
-    #expect(plan.losses.isEmpty && !plan.application.isSent("./conf/one"))
+    #expect(plan.losses.isEmpty && plan.application.sender?.sent["./conf"]?.names == ["", "/two"])
   }
 
   private let override = ["compose.override.yaml": "services: {web: {command: [serve]}}"]
@@ -145,7 +145,7 @@ import Testing
       var workplace = ModelCheckout(place: "run-\(key)", key: key).workplace(design([]))
       (workplace.token, workplace.isPipeline) = (token, true)
       let running = try cluster.plan(design([]), from: owner).running
-      let application = try Application(compose: [], hosts: nil, at: workplace, running)
+      let application = try Application(at: workplace, running)
       let plan = DeployPlan(application, running, diff: DiffView(json: ["Type": "Edited"]))
       if plan.losses.isEmpty { cluster.apply(plan, of: design([])) }
       return plan.losses.map(\.name)

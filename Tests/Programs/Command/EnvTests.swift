@@ -38,7 +38,9 @@ import Testing
   {
     var checkout = ModelCheckout(place: "owner", committed: ["app.yaml": compose], shell: shell)
     checkout.ignored[".env"] = file
-    let application = try Application(compose: ["app.yaml"], hosts: nil, at: checkout.workplace(design), running)
+    let workplace = checkout.workplace(design)
+    let sender = MountSender(workplace, running, choices: MountChoices())
+    let application = try Application(compose: ["app.yaml"], hosts: nil, at: workplace, running, sender: sender)
     let plan = DeployPlan(application, running, diff: DiffView(json: ["Type": "Edited"]))
     if plan.losses.isEmpty { cluster.apply(plan, of: design) }
     return plan

@@ -26,7 +26,7 @@ import Testing
 
   private func expectRefusal(by folder: DeployedFolder, _ reason: String) {
     #expect(folder.deploy("-detach") == 1 && folder.agent.errors.contains(reason), "\(folder.agent.errors)")
-    #expect(!folder.sent.contains(Self.secret))
+    #expect(!folder.sent.contains(Self.secret) && !folder.sent.contains("nomadd_files"))
   }
 
   @Test func `remembered files give their values, which may refer to each other`() throws {
@@ -81,7 +81,7 @@ import Testing
     let folder = try folder(
       record: ["file:.env": "X=./absent"], service: "volumes: ['${X}:/note.txt:ro']",
       more: ["shop/.env": "X=../private/note.txt"])
-    #expect(folder.deploy("-dry-run") == 0 && folder.sent.contains(Self.secret))
+    #expect(folder.deploy("-dry-run") == 0 && folder.sent.contains("nomadd_files"))
   }
 
   @Test(arguments: ["../private/compose.yaml", "other.yaml", "compose.yaml\nother.yaml"])

@@ -100,7 +100,22 @@ extension TaskPreparation {
       else {
         throw TaskFailure(.setup, "volumes: \(KeptPath.metaKey) needs a writable volume of the plugin mkdir")
       }
-      return KeptPlace(kept: kept, directory: volume.path)
+      var place = KeptPlace(kept: kept, directory: volume.path, volumeID: volume.id, isReadOnly: kept.isReadOnly)
+      if let files = task.mountedFiles.first(where: { $0.path == kept.path }) {
+        place.source = .bundles(files.references(in: allocation.jobKey.namespace))
+      } else if let mount = task.templateMounts.first(where: { $0.target == kept.path }) {
+        (place.source, place.isReadOnly) = (.templates(mount.place), mount.isReadOnly)
+      }
+      return place
+    }
+  }
+
+  /// See `TaskSpecification.readOnlyFiles`.
+  var readOnlyFiles: [String: [ImageReference]] {
+    let kept = task.keptPaths.map(\.path)
+    let all = task.mountedFiles.prefix(Self.mountsMax).filter { !kept.contains($0.path) }
+    return Dictionary(all.map { (("/" + $0.path).canonicalPath, $0.references(in: allocation.jobKey.namespace)) }) {
+      $1
     }
   }
 

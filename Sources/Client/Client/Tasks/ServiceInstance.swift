@@ -7,13 +7,17 @@ public struct ServiceInstance: Hashable, Sendable {
   /// An earlier allocation of the same instance on this node.
   public struct Predecessor: Hashable, Sendable {
     public let id: AllocationID
-    /// The destinations of those of its templates that this task has unchanged.
-    public let sameTemplates: Set<String>
+    /// By their targets, its writable mounts of templates that no volume has kept.
+    public var unkept: [String: TemplateMount] = [:]
 
-    public init(id: AllocationID, sameTemplates: Set<String>) {
-      self.id = id
-      self.sameTemplates = sameTemplates
-    }
+    public init(id: AllocationID) { self.id = id }
+  }
+
+  /// A path of a task's directory that its container has mounted.
+  public struct TemplateMount: Hashable, Sendable {
+    public let place: String
+    /// The templates at or below it, as the job has them.
+    public let files: [TaskSpecification.File]
   }
 
   public let job: JobKey
@@ -22,6 +26,10 @@ public struct ServiceInstance: Hashable, Sendable {
   public let index: Int
   /// The newest first.
   public var predecessors: [Predecessor] = []
+  /// Nobody has been asked about a rollback, so it replaces no file that the service has written.
+  public var isRollback: Bool = false
+  /// A restart keeps the files of the former container.
+  public var isRestart: Bool = false
 
   public init(job: JobKey, group: String, index: Int) {
     self.job = job
@@ -50,14 +58,21 @@ extension AllocationTable {
 extension ServiceInstance {
   /// Nil unless the task is the container of a Compose service.
   init?(_ task: JobTask, of machine: AllocationMachine, after earlier: [Allocation] = []) {
-    guard machine.group.releaseRules != nil || !task.keptPaths.isEmpty, task.lifecycle == nil else { return nil }
+    let hasMounts = !task.keptPaths.isEmpty || !task.mountedFiles.isEmpty
+    guard machine.group.releaseRules != nil || hasMounts, task.lifecycle == nil else { return nil }
     self.init(job: machine.job.key, group: machine.group.name, index: machine.allocation.index ?? 0)
+    (isRollback, isRestart) = (machine.job.isRollback, machine.job.isRestart)
     predecessors = earlier.map { other in
-      let former: JobTask? = other.group?.tasks.first { $0.name == task.name }
-      let same = task.templates.filter { own in
-        former?.templates.contains { $0.destination == own.destination && $0.data == own.data } == true
+      var predecessor = Predecessor(id: other.id)
+      guard let former = other.group?.tasks.first(where: { $0.name == task.name }) else { return predecessor }
+      let kept = former.keptPaths.map(\.path)
+      for mount in former.templateMounts where !mount.isReadOnly && !kept.contains(mount.target) {
+        let files = former.templates.filter { ($0.destination + "/").hasPrefix(mount.place + "/") }.map {
+          TaskSpecification.File(path: $0.destination, bytes: Array($0.data.utf8))
+        }
+        predecessor.unkept[mount.target] = TemplateMount(place: mount.place, files: files)
       }
-      return Predecessor(id: other.id, sameTemplates: Set(same.map { $0.destination }))
+      return predecessor
     }
   }
 }

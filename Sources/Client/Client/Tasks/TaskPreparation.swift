@@ -78,6 +78,7 @@ struct TaskPreparation {
     result.user = task.user
     result.mounts = try mounts()
     result.keptPaths = try keptPaths()
+    result.readOnlyFiles = readOnlyFiles
     try addPlugin(to: &result)
     result.hasExposedPaths = hasExposedPaths
     result.cpu = allocated.cpu

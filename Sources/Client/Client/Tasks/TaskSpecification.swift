@@ -60,6 +60,8 @@ public struct TaskSpecification: Hashable, Sendable {
   /// The volumes that the task mounts.
   public var mounts: [TaskMount] = []
   public var keptPaths: [KeptPlace] = []
+  /// By their paths in the container, the bundles of the `MountedFiles` that are not kept.
+  public var readOnlyFiles: [String: [ImageReference]] = [:]
   /// Nil unless the task is the container of a Compose service.
   public var service: ServiceInstance?
   /// Nil unless the task is a CSI plugin.

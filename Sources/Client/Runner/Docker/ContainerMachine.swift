@@ -479,7 +479,7 @@ struct ContainerMachine {
     }
     let volumes = (description["Mounts"]?.array ?? []).filter { $0["Type"]?.string == "volume" }
     if !volumes.isEmpty { directives.append(.recordVolumes(volumes.compactMap { $0["Name"]?.string })) }
-    let unkept: [String] = ImageVolume.all(in: description).map(\.volume.path).filter { !KeptPath.isThrowAway($0) }
+    let unkept: [String] = ImageVolume.all(in: description).map(\.volume.path)
     if !unkept.isEmpty, report != nil { directives.append(.report(.imageVolumes(unkept))) }
     enter(.running)
     beginStop(at: now)

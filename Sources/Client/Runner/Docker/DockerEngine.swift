@@ -113,14 +113,15 @@ final class DockerEngine {
     sendRequest("DELETE", "/containers/\(container)?force=1&v=1", within: limit, completion: completion)
   }
 
-  /// Posts a tar file of any size, which is read in chunks on another thread.
+  /// Sends a tar file of any size, which is read in chunks on another thread.
   func upload(
-    _ parts: [UploadPart], to path: String, completion: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void
+    _ parts: [UploadPart], to path: String, method: String = "POST",
+    completion: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void
   ) -> EndpointRequest {
     let size = parts.reduce(Int64(0)) { $0 + Int64($1.bytes.count) + ($1.file?.size ?? 0) }
     let headers = ["Host: docker", "Connection: close", "Content-Type: application/x-tar", "Content-Length: \(size)"]
     return makeRequest(within: Self.limit, stream: nil, completion: completion) { [socket] request, prefix in
-      let head = (["POST \(prefix)\(path) HTTP/1.1"] + headers + ["", ""]).joined(separator: "\r\n")
+      let head = (["\(method) \(prefix)\(path) HTTP/1.1"] + headers + ["", ""]).joined(separator: "\r\n")
       // A timeout of one second per megabyte is enough even for an SD card.
       request.begin(socket, Array(head.utf8), within: Self.limit + .seconds(min(size >> 20, 86_400)))
       request.send(parts[...])

@@ -42,7 +42,8 @@ final class DockerTask: DriverTask {
   private var volumeWarning: String?
   /// See `KeptMounts.Outcome.mounts`.
   private var keptMounts: [TaskMount] = []
-  /// Those of the instance's former container that hold data.
+  /// What a restart takes over from the instance's former container: its own files, and its volumes.
+  private var ownFiles: ContainerFiles?
   private var inheritedVolumes: [ImageVolume] = []
   private var cancelImage: (() -> Void)?
   private var wait: EndpointRequest?
@@ -133,8 +134,6 @@ final class DockerTask: DriverTask {
       directory: "/", environment: [:], isRelay: true)
   }
 
-  var isPreparing: Bool { machine.isPreparing }
-
   var processes: TaskProcesses? {
     machine.isRunning || isLeftToRelay ? .inGroup(machine.container, first: machine.process) : nil
   }
@@ -204,7 +203,7 @@ final class DockerTask: DriverTask {
       freezeWatch = ContainerFreezeWatch(process, on: loop) { [report] in report(.paused($0)) }
       if profile.logWriter == .monitor { watchMonitor(of: process) }
     case .watchNetwork(let need): watchNetwork(for: need)
-    case .recordVolumes(let names): images.garbageCollector.adopt(volumes: names.filter(isAnonymous(volume:)))
+    case .recordVolumes(let names): images.garbageCollector.adopt(volumes: names.filter(specification.isAnonymous))
     case .drainLogs where direct.isActive: direct.drain { [self] in step { $0.handleLogsDrained() } }
     case .drainLogs: standby.drain(specification.id) { [self] in step { $0.handleLogsDrained() } }
     case .store(let exit): machine.handleExitStored(record.store(exit))
@@ -336,7 +335,9 @@ final class DockerTask: DriverTask {
             engine.sendRequest("POST", "/containers/create?name=\(machine.container)", body, completion: finish)
             return
           }
-          images.tasks.start { [self] in finish(try await ContainerReuse(body).create(named: machine.container, engine))
+          images.tasks.start { [self] in
+            let made = try await ContainerReuse(body).create(named: machine.container, engine)
+            finish(try await ownFiles?.copy(to: machine.container, after: made, through: directory.allocation) ?? made)
           }
         }
       } catch {
@@ -434,11 +435,11 @@ final class DockerTask: DriverTask {
         images.garbageCollector.images.kept.add(image.id, named: config.image, for: service)
       }
       let kept: KeptMounts = KeptMounts(task: specification, config: config, allocations: allocations, engine: engine)
-      let hasFiles: Bool = !specification.keptPaths.isEmpty || !image.volumes.isEmpty
+      let hasFiles: Bool = !specification.keptPaths.isEmpty || !image.volumes.isEmpty || service.isRestart
       let former: KeptMounts.FormerContainer? = hasFiles ? try await kept.formerContainer() : nil
       let outcome: KeptMounts.Outcome = try await kept.provide(from: image, after: former, images.trees)
-      keptMounts = outcome.mounts
-      inheritedVolumes = (former?.imageVolumes ?? []).map(\.volume).filter { !KeptPath.isThrowAway($0.path) }
+      (keptMounts, ownFiles) = (outcome.mounts, ContainerFiles(of: former, for: specification, image: image.id, engine))
+      inheritedVolumes = (former?.imageVolumes ?? []).map(\.volume)
       for remark in outcome.remarks { warn(remark) }
       await ContainerLabel.provide(for: outcome.mounts, in: directory, images.runnerSettings, on: loop, warn: warn)
       return image
@@ -587,13 +588,5 @@ final class DockerTask: DriverTask {
       guard call == .inspect, outages.handleInspection() else { return }
     }
     report(.message(DockerOutages.message, details: [:]))
-  }
-
-  /// The engine generates a name of 64 hexadecimal digits for a volume that an image or a job asks for without naming
-  /// it.
-  private func isAnonymous(volume name: String) -> Bool {
-    guard name.utf8.count == 64, name.allSatisfy(\.isHexDigit), let config = try? DockerConfig(of: specification)
-    else { return false }
-    return !config.mounts.contains { $0.source == name } && !config.volumes.contains { $0.hasPrefix(name) }
   }
 }

@@ -32,6 +32,8 @@ public final class ImagePrefetcher {
 
   /// The value of `KeptImage.attribute`.
   public var keptImages: String { images.garbageCollector.images.kept.attribute }
+  /// The value of `KeptContent.attribute`.
+  public var keptContents: String { images.trees.watch.attribute }
 
   /// While the engine's disk is short, the images of former releases are no longer kept.
   public func setDiskShort(_ isShort: Bool) { images.garbageCollector.images.kept.isDiskShort = isShort }

@@ -63,7 +63,7 @@ final class ImageStore {
     blobs = BlobStore(path: BlobStore.path(in: settings.records), tasks)
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     garbageCollector = DockerGarbageCollector(settings, locks: locks, tasks)
-    trees = SourceTrees(allocations: settings.allocations, engine, tasks, garbageCollector)
+    trees = SourceTrees(allocations: settings.allocations, engine, tasks, garbageCollector, blobs)
     pulls = ImagePull(engine, tasks)
     ownersFile = CollectorFile(path: settings.records + "/image-owners")
     owners = ImageOwners(lines: ownersFile.read())

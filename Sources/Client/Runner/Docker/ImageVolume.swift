@@ -72,3 +72,14 @@ extension [ImageVolume] {
       + "an update or a stop. If the task keeps data there, mount a host volume at that path with volume_mount"
   }
 }
+
+extension TaskSpecification {
+  /// The engine generates a name of 64 hexadecimal digits for a volume that an image or a job asks for without naming
+  /// it.
+  func isAnonymous(volume name: String) -> Bool {
+    guard name.utf8.count == 64, name.allSatisfy(\.isHexDigit), let config = try? DockerConfig(of: self) else {
+      return false
+    }
+    return !config.mounts.contains { $0.source == name } && !config.volumes.contains { $0.hasPrefix(name) }
+  }
+}

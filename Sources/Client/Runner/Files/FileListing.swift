@@ -96,10 +96,11 @@ struct FileListing: Record {
 }
 
 extension FileListing {
-  /// For a file of a container, of which nothing else is known.
-  init(_ path: String, isDirectory: Bool) {
+  /// For a file that a container has written. `facts` takes the place of the content's type; see `WrittenFiles`.
+  init(_ path: String, isDirectory: Bool, facts: String = "") {
     var kind: stat = stat()
     kind.st_mode = isDirectory ? S_IFDIR : S_IFREG
     self.init(path, kind)
+    contentType = facts
   }
 }

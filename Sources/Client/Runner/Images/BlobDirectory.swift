@@ -144,7 +144,7 @@ struct BlobDirectory: Sendable {
     return parts + [UploadPart(bytes: pending + Tar.end)]
   }
 
-  private func open(_ file: String) -> OpenedFile? { OpenedFile(onHost: "\(path)/\(file)")?.readable() }
+  func open(_ file: String) -> OpenedFile? { OpenedFile(onHost: "\(path)/\(file)")?.readable() }
 
   private func keep(_ name: String, ifItIs blob: ImageBlob) -> Bool {
     guard let file = open(name) else { return false }

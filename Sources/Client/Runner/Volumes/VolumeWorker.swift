@@ -165,7 +165,12 @@ public struct VolumeWorker {
       try room.require(max(order.snapshot.bytes, present) - present, for: "the volume's copy")
     }
     let parent = image?.mountPoint ?? directories.scratch
-    if order.verb == .restore {
+    if order.verb == .restore, order.snapshot.id.isEmpty {
+      HostSystem.removeTree(parent + "/data")
+      guard unsafe mkdir(parent + "/data", 0o700) == 0, unsafe chmod(parent + "/data", 0o777) == 0 else {
+        throw VolumeFailure(cannot: "create \(parent)/data")
+      }
+    } else if order.verb == .restore {
       let restic = try Restic(order.repository, cache: directories.resticCache, check: rsync.check)
       do {
         try restic.restore(order.snapshot, into: parent) { bytes in

@@ -16,7 +16,7 @@ struct MountedFile {
   var kept: ComposeMount.File?
 }
 
-/// Small files travel with the job as templates, since a task may run on any node.
+/// Secrets travel as templates that read the job's variable. A job file has all mounted files as templates.
 extension ComposeConverter {
   /// The limits for one mount, well below those for a task's templates and for a job.
   private static let filesMax = 100, bytesMax = 1 << 20
@@ -60,11 +60,39 @@ extension ComposeConverter {
         file.isSecret =
           secretFiles.contains(path) || path.hasSuffix(".env") || path.lastComponent.hasPrefix(".env.")
           || text.includes("PRIVATE KEY-----")
-        if !file.isSecret { file.spans = secrets.spans(ofFile: [(text, [])], named: path.lastComponent) }
+        // Only a job file has the content of a mounted file.
+        if host.sender == nil, !file.isSecret {
+          file.spans = secrets.spans(ofFile: [(text, [])], named: path.lastComponent)
+        }
         files.append(file)
       }
     }
     return files.isEmpty ? [] : files + placeholders
+  }
+
+  /// Whether a mount is one file that belongs into the job's variable, from where `nomad env` and `-from` can take it.
+  func isSecretFile(_ files: [MountedFile], at path: String) -> Bool {
+    files.map(\.path) == [path] && files[0].isSecret
+  }
+
+  func runsBundle(of source: String) -> Bool {
+    host.sender != nil && host.running?.mounts.contains { $0.source == source && !$0.bundles.isEmpty } == true
+  }
+
+  func sendBundle(
+    _ path: String, as source: String, to target: String, _ isReadOnly: Bool, at value: ComposeValue,
+    for service: ComposeService
+  ) throws {
+    if isMissing(path) {
+      note("\(host.relative(path)) is not here, so that of the running version is used.", at: value)
+    } else {
+      try (value["source"] ?? value).requireLocalChoice(of: "a file")
+      try fence.admit(path, at: value.place)
+    }
+    // A web server's configuration says where it sends requests.
+    service.mountedTexts += (files(at: path) ?? []).map(\.text)
+    service.sentMounts.append((source, target, isReadOnly, path))
+    list(source, at: target, isReadOnly, label: nil, for: service)
   }
 
   /// `kind` is `secrets` or `configs`.
@@ -79,6 +107,11 @@ extension ComposeConverter {
     try (entry["source"] ?? entry).requireLocalChoice(of: "one of the \(kind)")
     let target = host.absolute(entry["target"]?.text ?? name, from: kind == "secrets" ? "/run/secrets" : "/")
     let key = path.map { source($0, written: declared["file"]?.text ?? "", declared) } ?? kind + ":" + name
+    if let path, kind == "configs", host.sender != nil, !isMissing(path) || runsBundle(of: key),
+      !isSecretFile(files(at: path) ?? [], at: path)
+    {
+      return try sendBundle(path, as: key, to: target, true, at: declared, for: service)
+    }
     list(key, at: target, true, label: nil, for: service)
     if let path, let kept = keptFiles(for: path, key, at: target, of: service) {
       note("\(host.relative(path)) is not here, so that of the running version is used.", at: declared)
@@ -105,7 +138,7 @@ extension ComposeConverter {
     service.mountedTexts += files.map(\.text)
     let hasSecrets = files.contains { file in
       let isReading = file.kept.flatMap { SecretTemplate.redirecting($0.text, at: variablePath) { $0 } } != nil
-      return file.isSecret || !file.spans.isEmpty || isReading
+      return file.isSecret || !file.spans.isEmpty || isReading || isPrivate(file)
     }
     // Nothing in secrets/ can be executed.
     let folder = hasSecrets && !files.contains(where: \.isExecutable) ? "secrets/" : "local/"
@@ -120,13 +153,20 @@ extension ComposeConverter {
         template.set("destination", destination)
         template.set("perms", file.isExecutable ? "755" : nil)
         if file.text.isEmpty { return template.set("data", "{{/* empty */}}") }
-        guard file.isSecret || (isSmall && !file.spans.isEmpty) else { return writeContent(of: file, to: &template) }
+        guard file.isSecret || isPrivate(file) || (isSmall && !file.spans.isEmpty) else {
+          return writeContent(of: file, to: &template)
+        }
         let isPassword = file.isSecret || file.spans.contains(where: \.isPassword)
         let index = secrets.store(file.text, as: file.name ?? destination.lastComponent, isPassword: isPassword)
         template.set("data", SecretTemplate.reading(secrets.items[index].key, at: variablePath))
         if let path = file.path, file.isSecret { secretFiles.insert(path) }
       }
     }
+  }
+
+  /// A deploy hides the `content` of a config like a mounted file, if it is small.
+  private func isPrivate(_ file: MountedFile) -> Bool {
+    host.sender != nil && file.path == nil && (1...Self.hiddenBytesMax).contains(file.text.utf8.count)
   }
 
   /// One block for a whole folder also takes the files that are added later, such as migrations. Returns false if the

@@ -23,7 +23,8 @@ extension ComposeConverter {
           + "deploy: {update_config: {order: start-first}}.", at: service.value)
     }
     if service.sourceState == .awaitsTakeover, service.sharesTreeWithCanary {
-      note("This release stops \(service.name) first, to take over what it has among its sources.", at: service.value)
+      note(
+        "This release stops \(service.name) first, to take over what it has written to its mounts.", at: service.value)
     }
     if let text = service.addressNote(names: names(of: service), among: services) {
       note(text, at: service["deploy"]?["replicas"] ?? service.value)
@@ -45,9 +46,10 @@ extension ComposeConverter {
         }
       }
     }
-    if !service.kept.isEmpty || service.hasHostZone {
+    if !service.kept.isEmpty || service.hasHostZone || !service.mountedFiles.isEmpty {
+      let ability = service.mountedFiles.isEmpty ? KeptPath.attribute : MountedFiles.attribute
       group.block("constraint") {
-        $0.set("attribute", expression: "\"${attr.\(KeptPath.attribute.name)}\"")
+        $0.set("attribute", expression: "\"${attr.\(ability.name)}\"")
         $0.set("operator", "is_set")
       }
     }

@@ -2,11 +2,11 @@ import Base
 import Workload
 
 /// What Compose keeps outside named volumes: a volume without a name, an image's `VOLUME`, and what a service writes to
-/// the files that travel with the job. Each becomes a `KeptPath`.
+/// the files of this machine. Each becomes a `KeptPath`.
 extension ComposeConverter {
   /// Keeps a folder for each replica, as Docker keeps a volume without a name.
   func keepFolder(_ path: String, of service: ComposeService) {
-    guard !KeptPath.isThrowAway(path), !service.kept.contains(where: { $0.entry.path == path }) else { return }
+    guard !service.kept.contains(where: { $0.entry.path == path }) else { return }
     let volume: ComposeVolume = keptVolume("service:" + service.name, label: service.name.slug + "-own", for: service)
     // Each replica has entries of its own.
     volume.writers = 2
@@ -24,18 +24,70 @@ extension ComposeConverter {
     }
   }
 
-  /// Puts the sent files of each source that some service may write to into one volume, which all its mounts share.
-  func keepSentFiles() {
-    let written: Set<String> = Set(services.flatMap(\.sentMounts).filter(\.mayBeWritten).map(\.source))
+  /// Sends the bundles, and puts the files of each source that some service may write to into one volume, which all its
+  /// mounts share.
+  func keepSentFiles() throws {
+    let written = Set(services.flatMap(\.sentMounts).filter { !$0.isReadOnly }.map(\.source))
+    var sent: [String: [String]] = [:]
     for service in services {
-      for mount in service.sentMounts where written.contains(mount.source) {
-        let name: String = mount.source.lastComponent.slug
-        let volume: ComposeVolume = keptVolume(
-          "sent:" + mount.source, label: name.isEmpty ? "files" : name, for: service)
-        if !service.kept.contains(where: { $0.volume === volume }) { volume.writers += service.writerCount }
-        service.kept.append((volume, KeptPath(volume: volume.label, path: mount.target), isOwn: false))
+      for mount in service.sentMounts {
+        if let path = mount.bundled, let sender = host.sender {
+          let bundles =
+            try sent[mount.source] ?? sender.send(bundle(of: mount.source, at: path, written.contains(mount.source)))
+          sent[mount.source] = bundles
+          service.mountedFiles.append(MountedFiles(path: mount.target, bundles: bundles))
+        }
+        guard written.contains(mount.source) else { continue }
+        let name = mount.source.lastComponent.slug
+        let volume = keptVolume("sent:" + mount.source, label: name.isEmpty ? "files" : name, for: service)
+        if mount.bundled != nil {
+          // Whether a release has a canary depends on the data, and another mode of access would replace the instances.
+          volume.writers = 2
+          keepTree(volume, at: mount.target, as: .sources, isReadOnly: mount.isReadOnly, for: service)
+        } else {
+          if !service.kept.contains(where: { $0.volume === volume }) { volume.writers += service.writerCount }
+          service.kept.append((volume, KeptPath(volume: volume.label, path: mount.target), isOwn: false))
+        }
       }
     }
+  }
+
+  func keepTree(
+    _ volume: ComposeVolume, at target: String, as kind: KeptPath.Kind, isReadOnly: Bool, for service: ComposeService
+  ) {
+    // The engine has to make the points of the mounts inside. A bundle brings them along.
+    let needsPoints =
+      !service.mountedFiles.contains { $0.path == target } && !service.innerTargets(of: target).isEmpty
+    if isReadOnly, needsPoints {
+      note("\(target) is writable, because something else is mounted in it.", at: service.value)
+    }
+    let tree = KeptPath(volume: volume.label, path: target, kind: kind, isReadOnly: isReadOnly && !needsPoints)
+    service.kept.append((volume, tree, isOwn: false))
+    service.sourceState = host.sourceStates[service.name]
+  }
+
+  private func bundle(of source: String, at path: String, _ isWritable: Bool) -> ComposeBundle {
+    var bundle = ComposeBundle(source: source, path: path, isWritable: isWritable)
+    var covered: Set<String>?
+    for service in services {
+      for mount in service.sentMounts where mount.source == source {
+        let inner = service.innerTargets(of: mount.target)
+        covered = (covered ?? Set(inner)).intersection(inner)
+        for suffix in inner {
+          bundle.mountPoints[suffix] = mountsFolder(at: mount.target + suffix, in: service)
+        }
+      }
+    }
+    // The data of a store is none of the checkout's files.
+    let stores = labels.keys.filter { $0.hasPrefix(source + "/") || (source == "./." && $0.hasPrefix("./")) }
+    bundle.covered = (covered ?? []).union(stores.map { "/" + $0.dropFirst(source == "./." ? 2 : source.count + 1) })
+    return bundle
+  }
+
+  private func mountsFolder(at target: String, in service: ComposeService) -> Bool {
+    guard let mount = mounts.first(where: { $0.service == service.name && $0.target == target }), mount.label == nil
+    else { return true }
+    return if case .folder = host.entry(host.absolute(mount.source, from: host.directory)) { true } else { false }
   }
 
   func keptVolume(_ source: String, label wanted: String, for service: ComposeService) -> ComposeVolume {
@@ -46,24 +98,9 @@ extension ComposeConverter {
   }
 }
 
-extension MountedFile {
-  /// By their manuals, the programs that own these folders only read them.
-  private static let configurationFolders: [String] = """
-    /etc/nginx /usr/share/nginx /etc/caddy /etc/traefik /etc/apache2 /usr/local/apache2/conf /usr/local/etc/haproxy \
-    /etc/haproxy /etc/varnish /etc/envoy /usr/local/etc/php /usr/local/etc/php-fpm.d /etc/php /etc/postgresql \
-    /etc/mysql /etc/my.cnf /etc/my.cnf.d /etc/rabbitmq /etc/prometheus /etc/alertmanager /etc/grafana /etc/loki \
-    /etc/promtail /etc/supervisor /etc/ssl /docker-entrypoint.d /docker-entrypoint-initdb.d
-    """.fields(" ")
-
-  /// Whether a service may leave anything in these files that a new container would miss.
-  static func mayBeWritten(_ files: [MountedFile], at target: String) -> Bool {
-    let areScripts: Bool = files.allSatisfy { $0.isExecutable || $0.path?.hasSuffix(".sh") == true }
-    return !areScripts && !configurationFolders.contains(where: target.isWithin)
-  }
-
-  /// Whether a single file is a program's store. The checkout then gives only its first content.
-  static func seemsDatabase(_ path: String) -> Bool {
-    path.lastComponent.nameParts.contains { $0.isOne(of: "db db3 sqlite sqlite3 database data duckdb rdb aof state") }
-      && !path.hasSuffix(".sql") && !path.hasSuffix(".yml") && !path.hasSuffix(".yaml") && !path.hasSuffix(".php")
+extension ComposeService {
+  /// The paths below a target at which it mounts something else, each beginning with a slash.
+  func innerTargets(of target: String) -> [String] {
+    (targets + kept.map(\.entry.path)).filter { $0.hasPrefix(target + "/") }.map { String($0.dropFirst(target.count)) }
   }
 }

@@ -1,7 +1,7 @@
 import Base
 import Workload
 
-/// What becomes of each mount. Data goes into volumes, and small files travel with the job.
+/// What becomes of each mount. Data goes into volumes, and this machine's files are sent.
 extension ComposeConverter {
   /// A running file of the mount that has the `path` on this machine.
   private func kept(_ file: ComposeMount.File, in path: String) -> MountedFile {
@@ -13,10 +13,12 @@ extension ComposeConverter {
   /// What becomes of a path of the host.
   private enum Fate {
     case volume
+    /// They become templates.
     case files([MountedFile])
+    case bundle
     case zoneOfHost
-    /// The image has the files. The note is for a mount that is left out.
-    case inImage(note: String)
+    /// The image has the files.
+    case inImage
     /// The image of another service has them.
     case inOtherImage
     case refused(String)
@@ -30,6 +32,7 @@ extension ComposeConverter {
     for kind in ["secrets", "configs"] {
       for entry in service[kind]?.elements ?? [] { try read(entry, of: kind, for: service) }
     }
+    try mountSharedParts(of: service)
     mountNestedVolumes(of: service)
     keepFurtherFolders(of: service)
     // Only a deploy learns the volumes of an image.
@@ -89,9 +92,7 @@ extension ComposeConverter {
     if entry["type"]?.text == "tmpfs" {
       return service.tmpfs.append((target, try entry["tmpfs"]?["size"]?.byteCount()))
     }
-    guard let parsed = mountEntry(entry, at: target, for: service) else {
-      return KeptPath.isThrowAway(target) ? service.scratchFolders.append(target) : keepFolder(target, of: service)
-    }
+    guard let parsed = mountEntry(entry, at: target, for: service) else { return keepFolder(target, of: service) }
     if let path = parsed.path { return try bind(path, parsed) }
     let (source, isReadOnly) = (parsed.source, parsed.isReadOnly)
     guard let declared = project.root["volumes"]?.peek(source) else {
@@ -101,15 +102,18 @@ extension ComposeConverter {
     if declared.peek("driver")?.text == "local" { declared["driver"]?.dismiss() }
     let volume = mount(source, at: target, isReadOnly, for: service)
     let wantsCopy = entry["volume"]?["nocopy"]?.isTrue != true && !Self.options(of: entry).contains("nocopy")
-    guard wantsCopy, !isReadOnly, service.count > 0 else { return }
+    guard wantsCopy, !isReadOnly, service.writerCount > 0 else { return }
     if volume.isSeeded {
       // A volume that this service has already written to would not be filled.
-      let seeders = services.filter { $0 !== service && $0.seeds.contains { $0.volume === volume } }
-      for seeder in seeders where service.awaited[seeder.name] == nil { service.awaited[seeder.name] = .started }
+      let seeders = services.filter { $0 !== service && $0.count > 0 && $0.seeds.contains { $0.volume === volume } }
+      for seeder in seeders where service.count > 0 && service.awaited[seeder.name] == nil {
+        service.awaited[seeder.name] = .started
+      }
     } else if images.lacksShell(service) {
       note("The volume does not get the image's files, because the image seems to have no shell.", at: entry)
     } else {
-      volume.isSeeded = true
+      // Nobody can wait for a scheduled run.
+      volume.isSeeded = service.count > 0
       // The images of databases start as root, and take their directories over.
       if !service.isDatabase || service["user"] != nil { service.seeds.append((volume, target)) }
     }
@@ -152,21 +156,18 @@ extension ComposeConverter {
 
   private func bind(_ path: String, _ entry: ComposeMountEntry) throws {
     let (service, value, shown) = (entry.service, entry.value, host.relative(path))
-    var fate = fate(of: path, entry, isNested: false)
+    var fate = fate(of: path, entry)
     if labels[entry.source] != nil {
       // A version may have the same source as files in one service, and as a volume in another.
       let wasSent = host.running?.mounts.contains {
         $0.service == service.name && $0.target == entry.target && $0.label == nil
       }
       let wasVolume = host.running?.mounts.contains { $0.service == service.name && $0.label == labels[entry.source] }
-      if wasVolume == true, case .files = fate {
-        note("\(shown) stays a volume. To send this machine's files, first deploy once without the mount.", at: value)
-      }
       if wasVolume == true || (wasSent != true && !isSourceCode(path, of: service)) { fate = .volume }
     }
     switch fate {
-    case .inImage(let text) where !writtenSources.contains(entry.source) || KeptPath.isThrowAway(entry.target):
-      note(text, at: value)
+    case .inImage where !writtenSources.contains(entry.source):
+      note("The mount of the source code is left out, so the image has to contain it.", at: value)
     case .inImage:
       service.sourceMounts.append((entry.source, entry.target, entry.isReadOnly, isInImage: true))
       note(
@@ -179,124 +180,139 @@ extension ComposeConverter {
       service.binds.append("\(path):\(path):ro")
       service.hasHostZone = true
     case .refused(let text): throw ComposeError(text, at: value.place)
+    case .bundle:
+      try sendBundle(path, as: entry.source, to: entry.target, entry.isReadOnly, at: value, for: service)
+      noteWriting(to: shown, entry)
+      // `nomad env` changes a file of variables without a checkout, so that cannot be a part of a bundle.
+      for file in project.files.filter({ !$0.isYAML }).map({ host.absolute($0, from: host.directory) }).distinct
+      where file.hasPrefix(path + "/") && files(at: file) != nil {
+        try bind(part: file, source: "./" + host.relative(file), of: entry, isReadOnly: entry.isReadOnly)
+      }
     case .files(let files):
       let isLacking = keptFiles(for: path, entry.source, at: entry.target, of: service) != nil
-      let lacking = isLacking ? [path] : files.filter { $0.kept != nil }.compactMap(\.path).filter(isMissing)
-      for path in lacking {
-        note("\(host.relative(path)) is not here, so that of the running version is used.", at: value)
-      }
+      if isLacking { note("\(shown) is not here, so that of the running version is used.", at: value) }
       if !isLacking, !isMissing(path) { try (value["source"] ?? value).requireLocalChoice(of: "a file") }
-      let mayBeWritten: Bool = !entry.isReadOnly && MountedFile.mayBeWritten(files, at: entry.target)
-      service.sentMounts.append((entry.source, entry.target, mayBeWritten))
-      if mayBeWritten, !MountedFile.seemsDatabase(path) {
-        note(
-          "\(service.name) may write to \(shown), so that is kept in a volume, on one host. If it only reads, add :ro.",
-          at: value)
+      service.sentMounts.append((entry.source, entry.target, entry.isReadOnly, nil))
+      noteWriting(to: shown, entry)
+      if host.sender == nil, !files.allSatisfy(\.isSecret) {
+        note("A job file has \(shown) in templates, which every reader of the job can see.", at: value)
       }
       list(entry.source, at: entry.target, entry.isReadOnly, label: nil, for: service)
       send(files, from: path, to: entry.target, entry.isReadOnly, for: service)
     case .volume:
-      if wouldLackFiles(path, entry) {
-        throw ComposeError(
-          "\(shown) would be empty, because a mount carries only text, up to 100 files and 1 MiB. COPY the folder into "
-            + "the image with a Dockerfile, or if it holds data, mount a named volume.", at: value.place)
-      }
       let volume = mount(entry.source, at: entry.target, entry.isReadOnly, for: service)
       note("\(shown) is the volume \(name(of: volume)), which starts without this machine's files.", at: value)
     }
   }
 
-  /// Whether a new volume would stand for a folder that the service is meant to find full. A folder of data that
-  /// something writes to is this machine's own, as a named volume is.
-  private func wouldLackFiles(_ path: String, _ entry: ComposeMountEntry) -> Bool {
-    guard case .folder = host.entry(path), host.running?.sources.values.contains(entry.source) != true,
-      host.running?.mounts.contains(where: { $0.label != nil && $0.label == labels[entry.source] }) != true,
-      files(at: path)?.isEmpty != true
-    else { return false }
-    let sharing = mountEntries.filter { $0.source.isWithin(entry.source) || entry.source.isWithin($0.source) }
-    return !sharing.contains { other in
-      let isData = !other.isOwn || HostPaths.seemsData(other.path ?? "", at: other.target)
-      return !other.isReadOnly && isData && labels[other.source] != nil
+  private func noteWriting(to shown: String, _ entry: ComposeMountEntry) {
+    guard !entry.isReadOnly else { return }
+    note(
+      "\(entry.service.name) may write to \(shown), so that is kept in a volume, and all replicas run on its host. "
+        + "If it only reads, add :ro.", at: entry.value)
+  }
+
+  /// Mounts a path inside the source of `outer` at its place, unless the service has another mount there.
+  private func bind(part path: String, source: String, of outer: ComposeMountEntry, isReadOnly: Bool) throws {
+    let target = outer.target + path.dropFirst(outer.path?.count ?? 0)
+    guard
+      !volumeEntries(of: outer.service).contains(where: {
+        target.isWithin($0.target) && $0.target.count > outer.target.count
+      }),
+      !outer.service.targets.contains(target)
+    else { return }
+    try bind(
+      path,
+      ComposeMountEntry(
+        service: outer.service, value: outer.value, target: target, source: source, path: path, isReadOnly: isReadOnly))
+  }
+
+  /// Under Compose, a service that mounts a folder and one that mounts a part of it share that part's files.
+  private func mountSharedParts(of service: ComposeService) throws {
+    let running = host.running?.mounts ?? []
+    let sent = service.sentMounts.filter { $0.bundled != nil }.map(\.target) + service.sourceMounts.map(\.target)
+    for outer in mountEntries where outer.service === service && sent.contains(outer.target) {
+      let parts = mountEntries.filter { $0.path?.hasPrefix((outer.path ?? "") + "/") == true }
+      for part in parts.sorted(by: { $0.source < $1.source }) {
+        guard let path = part.path, !isFile(part),
+          !outer.isReadOnly || parts.contains(where: { $0.source == part.source && !$0.isReadOnly }),
+          !mountEntries.contains(where: { $0.source == part.source && StoreNames.isStore(image: $0.service.image) })
+        else { continue }
+        // Two that have run apart may each have files by now.
+        let target = outer.target + path.dropFirst(outer.path?.count ?? 0)
+        let isApart =
+          running.contains { $0.source == part.source } && host.running?.services.contains(service.name) == true
+          && !running.contains { $0.service == service.name && $0.target == target }
+        if !isApart { try bind(part: path, source: part.source, of: outer, isReadOnly: outer.isReadOnly) }
+      }
     }
   }
 
-  /// `isNested` says that a folder above or below the entry's is a volume.
-  func wantsVolume(_ entry: ComposeMountEntry, isNested: Bool) -> Bool {
+  private func isFile(_ entry: ComposeMountEntry) -> Bool {
+    if case .folder = host.entry(entry.path ?? "") { return false }
+    return labels[entry.source] == nil
+  }
+
+  func wantsVolume(_ entry: ComposeMountEntry) -> Bool {
     guard let path = entry.path else { return true }
-    return if case .volume = fate(of: path, entry, isNested: isNested) { true } else { false }
+    return if case .volume = fate(of: path, entry) { true } else { false }
   }
 
   /// Whether the entry's service may write to a source that its image has.
   func writesToSources(_ entry: ComposeMountEntry) -> Bool {
     guard let path: String = entry.path, entry.service["build"] != nil, !entry.isReadOnly,
-      !KeptPath.isThrowAway(entry.target), labels[entry.source] == nil || isSourceCode(path, of: entry.service)
+      labels[entry.source] == nil || isSourceCode(path, of: entry.service)
     else { return false }
-    return if case .inImage = ownFate(of: path, entry, isNested: false) { true } else { false }
+    return if case .inImage = ownFate(of: path, entry) { true } else { false }
   }
 
   private func isSourceCode(_ path: String, of service: ComposeService) -> Bool {
     images.context(of: service)?.isWithin(path) == true
   }
 
-  /// The guess for a path that is no volume yet.
-  private func fate(of path: String, _ entry: ComposeMountEntry, isNested: Bool) -> Fate {
-    let own: Fate = ownFate(of: path, entry, isNested: isNested)
+  /// For a path that is no volume yet.
+  private func fate(of path: String, _ entry: ComposeMountEntry) -> Fate {
+    let own: Fate = ownFate(of: path, entry)
     if case .inImage = own { return own }
     return writtenSources.contains(entry.source) ? .inOtherImage : own
   }
 
   /// The same, if no other service had the mount.
-  private func ownFate(of path: String, _ entry: ComposeMountEntry, isNested: Bool) -> Fate {
-    let (shown, target) = (host.relative(path), entry.target)
+  private func ownFate(of path: String, _ entry: ComposeMountEntry) -> Fate {
+    let (shown, target, service) = (host.relative(path), entry.target, entry.service)
     guard entry.isOwn || !HostPaths.belongsToSystem(path) else {
       if ReleaseRules.zoneFiles.contains(path), path == target { return .zoneOfHost }
       return .refused(
         "\(path) belongs to the host. Remove the mount, or take over the job and set volumes { enabled = true } on the "
           + "hosts.")
     }
-    if isSourceCode(path, of: entry.service) {
-      return fate(
-        ofSource: path, entry, note: "The mount of the source code is left out, so the image has to contain it.")
-    }
-    if let kept = keptFiles(for: path, entry.source, at: target, of: entry.service) { return .files(kept) }
-    let found = host.entry(path)
-    if case .file = found, !entry.isReadOnly, MountedFile.seemsDatabase(path) {
-      return .files(firstContent(of: path, entry))
-    }
-    let isData = HostPaths.seemsData(path, at: target) && (!entry.isReadOnly || found == .missing || isNested)
-    let isFolder = if case .folder = found { true } else { false }
-    if !isFolder || (entry.isOwn && !isData), let files = files(at: path), !files.isEmpty {
-      return .files(addingForeignFiles(to: files, at: path, entry.source))
-    }
-    let hasExtension = path.lastComponent.dropLast(2).contains(".") && target.lastComponent.contains(".")
-    if case .file = found {
-      return .refused("\(shown) is no UTF-8 text of at most 1 MiB. COPY it into the image, or keep it in a volume.")
-    } else if found == .missing, hasExtension, !isData {
+    // Files for development mount the sources over their copy in the image, which some images therefore lack.
+    let isInContext = images.context(of: service).map(path.isWithin) == true
+    let wasInImage = isInContext && host.running?.sources.values.contains("sources:" + entry.source) == true
+    if isSourceCode(path, of: service) || wasInImage, images.mayCopy(path, for: service) { return .inImage }
+    if let kept = keptFiles(for: path, entry.source, at: target, of: service) { return .files(kept) }
+    if let files = files(at: path), isSecretFile(files, at: path) { return .files(files) }
+    if runsBundle(of: entry.source) { return .bundle }
+    let isWritable = mountEntries.contains { $0.source == entry.source && !$0.isReadOnly }
+    switch host.entry(path) {
+    case .missing where path.lastComponent.dropLast(2).contains(".") && target.lastComponent.contains("."):
       return .refused("\(shown) does not exist. Create it, or remove the mount.")
-    } else if isFolder, !isData, images.context(of: entry.service).map(path.isWithin) == true, files(at: path) == nil {
-      return fate(
-        ofSource: path, entry,
-        note: "\(shown) is left out as a part of the source code, so the image has to contain it.")
+    case .missing, .other: return .volume
+    case .folder:
+      let bundle = ComposeBundle(source: entry.source, path: path, isWritable: isWritable)
+      guard host.sender?.hasFiles(in: bundle) ?? (entry.isOwn && files(at: path)?.isEmpty != true) else {
+        return .volume
+      }
+    case .file: break
     }
-    return .volume
-  }
-
-  /// What this machine has written to its own copy of a database must not replace that of the cluster. One that is no
-  /// text starts empty, like a folder of data.
-  private func firstContent(of path: String, _ entry: ComposeMountEntry) -> [MountedFile] {
-    let running: ComposeMount? = host.running?.mounts.first { $0.source == entry.source && !$0.files.isEmpty }
-    if let running { return running.files.map { kept($0, in: path) } }
-    if let files: [MountedFile] = files(at: path) { return files }
-    note("\(host.relative(path)) starts empty, without the data that this machine has in it.", at: entry.value)
-    return [MountedFile(path: path, text: "")]
-  }
-
-  /// Files for development mount the sources over their copy in the image, which some images therefore lack.
-  private func fate(ofSource path: String, _ entry: ComposeMountEntry, note: String) -> Fate {
-    guard !images.mayCopy(path, for: entry.service) else { return .inImage(note: note) }
-    let otherStage: String = entry.service["build"]?["target"] == nil ? "" : ", or build a later stage than this target"
+    guard host.sender == nil else { return .bundle }
+    if let files = files(at: path), !files.contains(where: { $0.isSecret && !secretFiles.contains($0.path ?? "") }) {
+      return .files(files)
+    }
+    if isInContext, images.mayCopy(path, for: service) { return .inImage }
     return .refused(
-      "The hosts do not have \(host.relative(path)). COPY it to \(entry.target) in the Dockerfile\(otherStage).")
+      "A job file can carry only up to 100 texts and 1 MiB for a mount, and no key in a folder. COPY \(shown) into the "
+        + "image, or deploy the Compose file itself.")
   }
 
   /// The running version's files from a source of which this machine has none. Docker leaves an empty folder there.
@@ -311,24 +327,5 @@ extension ComposeConverter {
     return mount.files.map { kept($0, in: path) }
   }
 
-  /// Adds the `ComposeRunning.foreignFiles` that a folder lacks here. The files that have not changed keep their order
-  /// and form, so that the job does.
-  private func addingForeignFiles(to files: [MountedFile], at path: String, _ source: String) -> [MountedFile] {
-    guard let running = host.running,
-      let mount = running.mounts.first(where: { $0.source == source && $0.label == nil })
-    else { return files }
-    let lacking = mount.files.filter {
-      running.foreignFiles.contains(source + $0.suffix) && isMissing(path + $0.suffix)
-    }
-    guard !lacking.isEmpty else { return files }
-    let known = mount.files.compactMap { old -> MountedFile? in
-      let own = files.first { $0.path == path + old.suffix }
-      let isSame = own?.text == old.text && own?.isExecutable == old.isExecutable
-      return isSame || lacking.contains(old) ? kept(old, in: path) : own
-    }
-    return known + files.filter { own in !known.contains { $0.path == own.path } }
-  }
-
-  private func isMissing(_ path: String) -> Bool { host.entry(path) == .missing }
-
+  func isMissing(_ path: String) -> Bool { host.entry(path) == .missing }
 }

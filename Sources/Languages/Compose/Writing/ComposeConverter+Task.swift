@@ -75,11 +75,11 @@ extension ComposeConverter {
         $0.set("read_only", if: isReadOnly)
       }
     }
-    if !service.kept.isEmpty {
-      task.comment("The host keeps these paths of the container in those volumes.")
-      let lines: String = service.kept.map(\.entry.line).joined(separator: "\n")
-      task.set("meta", map: [(KeptPath.metaKey, lines)])
-    }
+    if !service.kept.isEmpty { task.comment("The host keeps these paths of the container in those volumes.") }
+    let lists = [
+      (KeptPath.metaKey, service.kept.map(\.entry.line)), (MountedFiles.metaKey, service.mountedFiles.map(\.line)),
+    ]
+    task.set("meta", map: lists.filter { !$0.1.isEmpty }.map { ($0.0, $0.1.joined(separator: "\n")) })
     task.append(service.templates)
     try task.block("resources") {
       $0.set("cpu", try megahertz(of: service))

@@ -42,13 +42,12 @@ extension ComposeConverter {
     mountEntries = entries
     keepRunningVolumes(entries)
     writtenSources = Set(entries.filter(writesToSources).map(\.source))
-    var new = entries.filter { labels[$0.source] == nil && wantsVolume($0, isNested: false) }
-    // Who reads a folder above or below a volume wants to see that volume, and not this machine's copy.
+    var new = entries.filter { labels[$0.source] == nil && wantsVolume($0) }
+    // Who mounts a folder inside a volume wants to see that volume's files, and not this machine's.
     let sources = labels.keys + new.map(\.source)
     new += entries.filter { entry in
-      entry.path != nil && labels[entry.source] == nil
-        && sources.contains { $0.isWithin(entry.source) != entry.source.isWithin($0) }
-        && wantsVolume(entry, isNested: true)
+      guard let path = entry.path, case .folder = host.entry(path), !isSent(entry.source) else { return false }
+      return labels[entry.source] == nil && sources.contains { entry.source.hasPrefix($0 + "/") }
     }
     let former = host.running?.sources ?? [:]
     var taken: Set<String> = takenLabels
@@ -58,6 +57,14 @@ extension ComposeConverter {
       let wanted = taken.contains(entry.usualLabel) && !entry.isOwn && !longer.isEmpty ? longer : entry.usualLabel
       labels[entry.source] = taken.insert(own ?? wanted.unlike(taken)).memberAfterInsert
     }
+  }
+
+  private func isSent(_ source: String) -> Bool {
+    host.running?.mounts.contains { $0.source == source && $0.label == nil } == true
+  }
+
+  private func isVolume(_ entry: ComposeMountEntry) -> Bool {
+    host.running?.mounts.contains { $0.source == entry.source && $0.label != nil } == true
   }
 
   /// Those that a new volume must not get, because they stand for other data.
@@ -72,7 +79,7 @@ extension ComposeConverter {
     for mount in mounts where !mount.source.isEmpty {
       // The folder may also be mounted as a part of another.
       let isUsed = entries.contains { entry in
-        entry.source == mount.source || (mount.source.isWithin(entry.source) && wantsVolume(entry, isNested: true))
+        entry.source == mount.source || (mount.source.isWithin(entry.source) && (wantsVolume(entry) || isVolume(entry)))
       }
       if isUsed, !labels.values.contains(mount.label ?? "") { labels[mount.source] = mount.label }
     }

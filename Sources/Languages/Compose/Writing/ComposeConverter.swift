@@ -80,7 +80,7 @@ final class ComposeConverter {
     for service in services { try readDependencies(of: service) }
     chooseVolumes()
     for service in try startOrder() { try readMounts(of: service) }
-    keepSentFiles()
+    try keepSentFiles()
     for service in services { try requireFreeTargets(of: service) }
     for service in services { try requireReachableNames(of: service) }
     let routing = ComposeRouting(services: services, running: hosts.isEmpty ? host.running : nil)

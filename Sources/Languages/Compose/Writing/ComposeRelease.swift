@@ -36,10 +36,10 @@ struct ComposeRelease {
       let fronts = pairs.filter { $0.backend === service }.map(\.front)
       let partners = fronts + pairs.filter { $0.front === service }.map(\.backend)
       // What a web server shares with its backend are files to serve. Any other volume may hold a database.
-      let kept: [ComposeVolume] = service.kept.filter { $0.entry.kind == .plain }.map(\.volume)
+      let kept: [ComposeVolume] = service.ownData + service.kept.filter { !$0.isOwn && !$0.entry.isTree }.map(\.volume)
       let written = service.mounts.filter { !$0.isReadOnly }.map(\.volume) + kept
       // A canary would share the folders of the replica that it replaces.
-      let mayShare: Bool = service.count > 1 && !service.kept.contains(where: \.isOwn)
+      let mayShare: Bool = service.count > 1 && service.ownData.isEmpty
       let isShared = written.allSatisfy { volume in partners.contains { $0.mounts.contains { $0.volume === volume } } }
       // A canary would wait for a second card.
       let wouldGain = (!service.endpoints.isEmpty || !fronts.isEmpty) && !service.wantsDevices
@@ -49,6 +49,7 @@ struct ComposeRelease {
       let isCopied: Bool = service.sourceState == .awaitsTakeover && service.sharesTreeWithCanary
       service.hasCanary = !isCopied && (order.map { $0.text == "start-first" } ?? (wouldGain && mayOverlap))
       service.pausesForVolume = wouldGain && !service.hasCanary && order == nil && !isCopied
+      service.overlapsWithoutData = order == nil && wouldGain && !service.overlappingTrees.isEmpty
       for volume in written where service.hasCanary { volume.writers += 1 }
     }
   }
@@ -61,6 +62,7 @@ struct ComposeRelease {
     let all = [
       ("nomadd_after", after), ("nomadd_ends", mayEnd ? "true" : ""), ("nomadd_ready", "true"),
       ("nomadd_repeats", isWorker && !mayEnd ? "true" : ""), ("nomadd_retries", retries),
+      (KeptPath.canaryKey, service.overlapsWithoutData ? "true" : ""),
       ("nomadd_listens", service.privatePorts.distinct.map { "\($0)" }.joined(separator: ",")),
     ]
     return all.filter { !$0.1.isEmpty }

@@ -44,6 +44,8 @@ final class ComposeService {
   /// The port to which the application's own web server passes requests.
   var backendPort: Int?
   var hasCanary = false
+  /// Whether it has a canary exactly while its trees have no data; see `KeptPath.canaryKey`.
+  var overlapsWithoutData: Bool = false
   /// Whether it mounts the files that have its host's time zone.
   var hasHostZone: Bool = false
   /// Whether it answers visitors, and lacks a canary only because nobody has said that it can share its volume.
@@ -60,12 +62,11 @@ final class ComposeService {
   var kept: [(volume: ComposeVolume, entry: KeptPath, isOwn: Bool)] = []
   /// Its mounts of `ComposeConverter.writtenSources`, each with whether its build copies that source.
   var sourceMounts: [(source: String, target: String, isReadOnly: Bool, isInImage: Bool)] = []
-  /// The targets of its volumes without a name that are throw-away folders.
-  var scratchFolders: [String] = []
   /// See `ComposeHost.sourceStates`.
   var sourceState: ComposeHost.SourceState?
-  /// The entries of its `volumes` whose files travel with the job.
-  var sentMounts: [(source: String, target: String, mayBeWritten: Bool)] = []
+  /// Its mounts of this machine's files, each with the path of one that travels as a bundle and not in templates.
+  var sentMounts: [(source: String, target: String, isReadOnly: Bool, bundled: String?)] = []
+  var mountedFiles: [MountedFiles] = []
   /// The volumes that get their first content from its image.
   var seeds: [(volume: ComposeVolume, path: String)] = []
   /// The `template` blocks of its mounted files, and the entries of `config.volumes` that put them in place.
@@ -150,14 +151,20 @@ final class ComposeService {
   /// The paths at which the file mounts something, apart from volumes without a name.
   var targets: [String] {
     let bound: [String] = binds.flatMap { $0.fields(":").dropFirst().prefix(1) }
-    return (bound + mounts.map(\.target) + tmpfs.map(\.target) + sourceMounts.map(\.target)).map(\.normalizedPath)
+    let sent: [String] = sourceMounts.map(\.target) + sentMounts.map(\.target)
+    return (bound + mounts.map(\.target) + tmpfs.map(\.target) + sent).map(\.normalizedPath)
+  }
+
+  /// The volumes of its own folders that two instances must not share.
+  var ownData: [ComposeVolume] {
+    kept.filter { $0.isOwn && !TransientNames.contains(path: $0.entry.path) }.map(\.volume)
   }
 
   var isOnHost: Bool { value["network_mode"]?.text == "host" }
 
   /// A host name that every run of an instance has, as an expression; nil for a service that keeps no data.
   var lastingHostName: String? {
-    guard !isOnHost, mounts.contains(where: { !$0.isReadOnly }) || kept.contains(where: \.isOwn) else { return nil }
+    guard !isOnHost, mounts.contains(where: { !$0.isReadOnly }) || !ownData.isEmpty else { return nil }
     return "\"\(name.slug.prefix(56))\(count > 1 ? "-${NOMAD_ALLOC_INDEX}" : "")\""
   }
 

@@ -11,9 +11,11 @@ struct ComposeSources {
     let isReadOnly: Bool
     let isInImage: Bool
 
-    var scratchFolders: [String] { service.scratchFolders.filter { $0.hasPrefix(target + "/") }.sorted() }
+    var ownFolders: [String] {
+      service.kept.filter { $0.isOwn && $0.entry.path.hasPrefix(target + "/") }.map(\.entry.path).sorted()
+    }
     /// Mounts that are equal in this get the same files from their images.
-    var content: [String] { [service.image, target] + scratchFolders }
+    var content: [String] { [service.image, target] + ownFolders }
   }
 
   let converter: ComposeConverter
@@ -42,19 +44,7 @@ struct ComposeSources {
     let volume: ComposeVolume = converter.keptVolume("sources:" + source, label: label, for: service)
     // Whether a release has a canary depends on the data, and another mode of access would replace the instances.
     volume.writers = 2
-    let others: [String] = service.targets + service.kept.map(\.entry.path) + user.scratchFolders
-    // The engine has to make the points of the mounts inside.
-    let hasInnerMount: Bool = others.contains { $0.hasPrefix(user.target + "/") }
-    if user.isReadOnly, hasInnerMount {
-      converter.note("\(user.target) is writable, because something else is mounted in it.", at: service.value)
-    }
-    let tree: KeptPath = KeptPath(
-      volume: volume.label, path: user.target, kind: kind, isReadOnly: user.isReadOnly && !hasInnerMount)
-    service.kept.append((volume, tree, isOwn: false))
-    for path in user.scratchFolders where !service.kept.contains(where: { $0.entry.path == path }) {
-      service.kept.append((volume, KeptPath(volume: volume.label, path: path, kind: .scratch), isOwn: false))
-    }
-    service.sourceState = converter.host.sourceStates[service.name]
+    converter.keepTree(volume, at: user.target, as: kind, isReadOnly: user.isReadOnly, for: service)
   }
 
   /// A tree is empty until a service whose image has the files has started.
@@ -77,11 +67,14 @@ struct ComposeSources {
 }
 
 extension ComposeService {
-  /// Whether a canary would change the files under the running instances, or share their data.
-  var sharesTreeWithCanary: Bool {
-    kept.map(\.entry).contains { tree in
-      let onlyLooks: Bool = tree.kind == .guest && tree.isReadOnly
-      return tree.kind == .mixed || (tree.isTree && !onlyLooks && sourceState != nil)
+  /// The trees that a canary of it would write to, or whose files it would change.
+  var overlappingTrees: [KeptPath] {
+    kept.map(\.entry).filter { tree in
+      let isSent: Bool = mountedFiles.contains { $0.path == tree.path }
+      return tree.isTree && !(tree.isReadOnly && (tree.kind == .guest || isSent))
     }
   }
+
+  /// Whether a canary would change the files under the running instances, or share their data.
+  var sharesTreeWithCanary: Bool { overlappingTrees.contains { $0.kind == .mixed || sourceState != nil } }
 }

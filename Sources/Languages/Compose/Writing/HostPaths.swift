@@ -7,11 +7,4 @@ enum HostPaths {
       || "/run /var/run /proc /sys /dev /lib /usr/bin /usr/src /var/lib/docker /etc/ssl/certs".fields(" ")
         .contains(where: path.isWithin)
   }
-
-  static func seemsData(_ path: String, at target: String) -> Bool {
-    let names = "data pgdata storage uploads media files content log logs backup backups cache state letsencrypt"
-    guard !target.contains("initdb"), !target.hasSuffix("/dashboards") else { return false }
-    return ["/var/lib", "/data", "/config", "/bitnami"].contains(where: target.isWithin)
-      || (path.lastComponent.nameParts + target.lastComponent.nameParts).contains { $0.isOne(of: names) }
-  }
 }

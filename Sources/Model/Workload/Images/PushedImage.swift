@@ -114,9 +114,13 @@ public struct ImageReference: Hashable, Sendable {
 
   /// The image that a task records; nil if it has none.
   public init?(of task: JobTask, in namespace: String) {
-    guard let parts = task[json: \.meta][Self.metaKey]?.string?.split(separator: "@"), parts.count == 2 else {
-      return nil
-    }
+    self.init(text: task[json: \.meta][Self.metaKey]?.string ?? "", in: namespace)
+  }
+
+  /// Reads `text`; nil if that is malformed.
+  public init?(text: String, in namespace: String) {
+    let parts = text.split(separator: "@")
+    guard parts.count == 2 else { return nil }
     self.init(namespace: namespace, name: String(parts[0]), digest: String(parts[1].trimmingPrefix("sha256:")))
     guard ImageBlob.isDigest(digest), Self.canonical(name) == name else { return nil }
   }
@@ -126,7 +130,8 @@ public struct ImageReference: Hashable, Sendable {
 
   /// The command that pushes the image.
   public var pushCommand: String {
-    "nomad image push " + (["", "default"].contains(namespace) ? "" : "-namespace=\(namespace) ") + name
+    guard !name.hasPrefix(MountedFiles.namePrefix) else { return "nomad deploy" }
+    return "nomad image push " + (["", "default"].contains(namespace) ? "" : "-namespace=\(namespace) ") + name
   }
 
   /// The name with its tag, and without the prefixes that Docker and Podman add to a short name. Nil for an invalid

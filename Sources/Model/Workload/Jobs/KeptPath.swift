@@ -2,20 +2,20 @@ import Base
 import JSON
 import Wire
 
-/// A path of a container that its client keeps in a host volume of the group (docs/internals/volume-data.md). Unlike a
-/// `volume_mount`, it can be a single file, and it begins with the files that the task had there before.
+/// A path of a container that its client keeps in a host volume of the group (docs/internals/mounts.md). Unlike a
+/// `volume_mount`, it can be a single file, and what the service has not written there follows its source.
 public struct KeptPath: Hashable, Sendable {
   /// Says who fills the path, and who shares it.
   public enum Kind: String, Sendable {
-    /// A replica's own folder, or files that travel with the job.
+    /// A replica's own folder, or the files of the task's templates.
     case plain = ""
-    /// A mount of the build's sources, which all who share it have in one image. Each image may get its own tree.
+    /// A mount that has the same source for all who share it: its `MountedFiles`, or else one image.
     case sources
-    /// The same for services with different images, which all put their files into one tree.
+    /// A mount of a build's sources by services with different images, which all put their files into one tree.
     case mixed
     /// A mount of such a tree by a service whose image adds nothing to it.
     case guest
-    /// A throw-away folder inside a tree, which the engine fills from the image for each container.
+    /// A replica's own folder inside a tree, as stored jobs have it.
     case scratch
   }
 
@@ -32,13 +32,8 @@ public struct KeptPath: Hashable, Sendable {
   /// Marks the clients that keep such paths.
   public static let attribute: NodeAttribute = NodeAttribute("nomadd.keeps", "1")
 
-  /// Programs make these folders again, and a former release's content would hide that of the image.
-  private static let throwAwayNames: Set<Substring> = [
-    "node_modules", "bower_components", "vendor", "bundle", "deps", "_build", "build", "dist", "target", "obj", "bin",
-    "venv", ".venv", "__pycache__", "staticfiles", "tmp", ".tmp", ".cache", ".next", ".nuxt", ".output", ".svelte-kit",
-    ".angular", ".vite", ".turbo", ".parcel-cache", ".pnpm-store", ".npm", ".yarn", ".gradle", ".m2", ".pytest_cache",
-    ".mypy_cache",
-  ]
+  /// The key in a group's `meta` whose value `true` allows its canary only while its trees have no data.
+  public static let canaryKey: String = "nomadd_canary_without_data"
 
   public init(volume: String, path: String, kind: Kind = .plain, isReadOnly: Bool = false) {
     self.volume = volume
@@ -52,7 +47,7 @@ public struct KeptPath: Hashable, Sendable {
     [kind.rawValue, isReadOnly ? "ro" : "", "\(volume):\(path)"].filter { !$0.isEmpty }.joined(separator: " ")
   }
 
-  /// Whether it mounts a tree of sources.
+  /// Whether all replicas share it.
   public var isTree: Bool { kind != .plain && kind != .scratch }
 
   /// Reads the value of `metaKey`.
@@ -66,16 +61,6 @@ public struct KeptPath: Hashable, Sendable {
         kind: kind ?? .plain, isReadOnly: words.dropLast().contains("ro"))
     }
   }
-
-  /// Whether programs make a folder of this name again.
-  public static func isThrowAway(name: String) -> Bool { throwAwayNames.contains(name[...]) }
-
-  /// Whether a folder of a container is known to hold no data.
-  public static func isThrowAway(_ path: String) -> Bool {
-    let parts: [Substring] = path.split(separator: "/")
-    let isTransient: Bool = [["run"], ["var", "run"], ["var", "cache"], ["sys"]].contains { parts.starts(with: $0) }
-    return isTransient || parts.last.map(throwAwayNames.contains) == true
-  }
 }
 
 extension JobTask {
@@ -84,12 +69,21 @@ extension JobTask {
     get { KeptPath.all(in: self[json: \.meta][KeptPath.metaKey]?.string) }
     set { self.meta[KeptPath.metaKey] = newValue.map(\.line).joined(separator: "\n") }
   }
+
+  /// The entries of `config.volumes` that mount a path of the task's directory, where its templates are written.
+  public var templateMounts: [(place: String, target: String, isReadOnly: Bool)] {
+    (self.config["volumes"]?.array ?? []).compactMap { entry in
+      let parts = (entry.string ?? "").split(separator: ":").map(String.init)
+      guard parts.count > 1, !parts[0].hasPrefix("/") else { return nil }
+      return (parts[0], parts[1], parts.dropFirst(2).contains("ro"))
+    }
+  }
 }
 
 extension JobDefinition {
   /// Has a former version use the volumes that have taken over its data since. It would start without that. For a
-  /// version from before `KeptPath` these are all, and for any other those in the mounts of sources that it has left
-  /// out.
+  /// version from before `KeptPath` these are all, and for any other those of its writable templates and of the
+  /// mounts of sources that it has left out.
   public mutating func inheritKeptPaths(from newer: JobDefinition) {
     let takesAll: Bool = self.releaseBlock == nil
     let sources: JSONValue? = (try? JSONValue(parsing: Array((self.releaseBlock?.inputs ?? "").utf8)))?["Sources"]
@@ -101,7 +95,9 @@ extension JobDefinition {
         let mounted: [String] = task.volumeMounts.map { $0.destination } + task.keptPaths.map(\.path)
         let all: [KeptPath] = heir.tasks.first { $0.name == task.name }?.keptPaths ?? []
         let lacking: [KeptPath] = all.filter { kept in
-          !mounted.contains(kept.path) && (takesAll || targets.contains { (kept.path + "/").hasPrefix($0 + "/") })
+          let isSent = task.templateMounts.contains { $0.target == kept.path && !$0.isReadOnly }
+          let isInSources = targets.contains { (kept.path + "/").hasPrefix($0 + "/") }
+          return !mounted.contains(kept.path) && (takesAll || isSent || isInSources)
         }
         if !lacking.isEmpty { task.keptPaths += lacking }
         volumes.formUnion(lacking.map(\.volume))

@@ -15,6 +15,12 @@ struct Workplace {
   var isPipeline = false
   /// Those of the given paths in the checkout that Git has, each with whether it is unmodified. Nil outside Git.
   var tracked: ([String]) throws -> [String: Bool]? = { _ in nil }
+  /// For a file, or for each file below a folder that Git does not ignore, whether Git's index has it. The paths are
+  /// those from the given one, and begin with a slash. Nil outside Git.
+  var listed: (String) throws -> [String: Bool]? = { _ in nil }
+  var files: any LocalFiles = FilesOnDisk()
+  /// For the bundles of an application that has no salt yet.
+  var newSalt: String = randomBytes(16).hexadecimal
   /// By path in the checkout, the files that `-from` brings. Those that the cluster remembers come first.
   var inherited: [String: String] = [:]
   /// The absolute paths of further files that no build may see.
@@ -61,6 +67,12 @@ struct Application {
   private(set) var inactiveServices: [String] = [], secretFiles: [String] = [], localImages: [String] = []
   /// See `FileClaims`.
   private(set) var lostFiles: [DeployLoss] = []
+  /// See `MountLosses`.
+  var mountLosses: [DeployLoss] = []
+  /// Those that the job mounts, as far as this checkout has their files, each with its source.
+  private(set) var bundles: [(source: String, bundle: FileBundle)] = []
+  /// What has read the mounted files; nil unless they come from a checkout.
+  private(set) var sender: MountSender?
   /// The mounts of a Compose file.
   private(set) var mounts: [ComposeMount] = []
   /// See `ComposeConversion.sources`.
@@ -125,7 +137,10 @@ struct Application {
   }
 
   /// No `paths` stand for the folder. `hosts` is nil unless `-host` is given.
-  init(compose paths: [String], hosts: [String]?, at workplace: Workplace, _ running: RunningApplication) throws {
+  init(
+    compose paths: [String], hosts: [String]?, at workplace: Workplace, _ running: RunningApplication,
+    sender: MountSender
+  ) throws {
     self.init(paths: paths, identity: workplace.identity, running)
     isCompose = true
     let disk = workplace.host
@@ -139,7 +154,8 @@ struct Application {
     host.namespace = running.namespace
     host.running = running.forCompose
     if hosts != nil || hasSameRepository == false { host.running?.hosts = [] }
-    host.running?.foreignFiles = former.claims.filter { !$1.owners.contains(workplace.claimant) }.map { "./" + $0.key }
+    host.sender = sender
+    sender.begin()
     host.read = { path in
       let bytes = edited.texts[disk.key(of: path)].map { Array($0.utf8) } ?? disk.read(path)
       local[disk.key(of: path)] = bytes.map { String(decoding: $0, as: UTF8.self) }
@@ -188,8 +204,10 @@ struct Application {
     let own = local.filter { committed[$0.key] == nil }.map(\.value)
     claim(conversion.secrets.filter(\.isPassword), own: own, committed: Array(committed.values), workplace, running)
     let untracked = local.keys.filter { !$0.hasPrefix("/") && committed[$0] == nil && tracked?[$0] == nil }
+    bundles = sender.sent.sorted { $0.key < $1.key }.flatMap { source, sent in sent.bundles.map { (source, $0) } }
     let claims = FileClaims(of: self, local: local, own: Set(untracked), after: former, workplace, running)
     (inputs.uncommitted.claims, lostFiles) = (claims.claims, claims.losses)
+    takeMounts(from: sender, running)
     blankedSecrets = (secrets.dropped + secrets.replaced).isEmpty ? [] : (blankedSecrets + claims.blanked).sorted()
     try secrets.makeRoom(among: running.versions)
     try edited.requireMereValues(conversion.wiring)
@@ -219,7 +237,32 @@ struct Application {
     inputs.composeVolumes = conversion.composeVolumes
   }
 
-  /// Whether the job has the file that is spelled as this source.
+  private mutating func takeMounts(from sender: MountSender, _ running: RunningApplication) {
+    (self.sender, inputs.mountChoices) = (sender, sender.choices)
+    for (source, sent) in sender.sent {
+      inputs.uncommitted.claims[MountSender.claimKey(of: source)] = sent.claim
+    }
+    let found = MountLosses(application: self, running: running, sender: sender)
+    lostFiles += found.foreignFiles
+    askOnce(about: found.unsentFiles)
+  }
+
+  /// Adds the losses for files that both the checkout and a service have changed.
+  mutating func findConflicts(with running: RunningApplication, _ client: APIClient) throws {
+    guard let sender else { return }
+    let found = try MountLosses(application: self, running: running, sender: sender).conflicts { answer, folder in
+      try WrittenPaths.list(folder, in: answer.instance, client) ?? []
+    }
+    mountLosses += found.replaced.filter { !mountLosses.contains($0) }
+    askOnce(about: found.databases)
+  }
+
+  /// Adds the losses that no earlier deploy has accepted. This one records them only if it goes on.
+  private mutating func askOnce(about losses: [DeployLoss]) {
+    mountLosses += losses.filter { inputs.mountChoices.accepted.insert($0.name).inserted }
+  }
+
+  /// Whether the job has, as a template, the file that is spelled as this source.
   func isSent(_ file: String) -> Bool {
     mounts.contains { mount in
       guard mount.label == nil, mount.source == file || mount.encloses(file) else { return false }

@@ -26,7 +26,7 @@ struct ApplicationImages {
     let running = current?.taskGroups.flatMap(\.tasks) ?? []
     // Nomad's agents have no pushed images, which matters only if there is one to push.
     let listing: JSONValue? =
-      application.builds.isEmpty
+      application.builds.isEmpty && application.bundles.isEmpty
       ? try client.getIfPresent("/v1/images", as: JSONValue.self) : try ImageCommands.listing(client)
     pushed = listing?.views("Images") ?? []
     let own =
@@ -112,8 +112,14 @@ struct ApplicationImages {
     return digests[image].map { volumes[image + "@" + $0] } ?? ImageReference.canonical(image).flatMap { volumes[$0] }
   }
 
-  func push(_ call: Invocation) throws {
+  func push(_ bundles: [(source: String, bundle: FileBundle)], _ call: Invocation) throws {
     for saved in unpushed { _ = try ImageCommands.send(saved, client, call) }
+    let held = pushed.filter { $0.isPushed && $0.copies != 0 && !$0.jobs.isEmpty }
+    for (source, bundle) in bundles {
+      let reference = bundle.saved.image.reference
+      if held.contains(where: { $0.name == reference.name && $0.blobs.first?.digest == reference.digest }) { continue }
+      _ = try ImageCommands.send(bundle.saved, shownAs: source, client, call)
+    }
   }
 
   /// Has a node ask the registry, since it has the logins, and this machine may have no engine. The digest is empty if

@@ -61,6 +61,7 @@ struct ApplicationRecord {
     var notes: [String] = []
     /// See `ComposeConversion.composeVolumes`.
     var composeVolumes: [String: String] = [:]
+    var mountChoices: MountChoices = MountChoices()
   }
 
   var inputs = Inputs()
@@ -78,6 +79,8 @@ struct ApplicationRecord {
   /// The last deploy's `ReleaseOrigin`, which outlasts the job. A deploy that leaves the job as it is makes no version,
   /// and so adds the job's index.
   var amendment: (index: Int64, origin: String) = (0, "")
+  /// See `FileBundle`. It is empty until a deploy has chosen one.
+  var salt: String = ""
   private(set) var variable: GuardedVariable
   /// The items as they were read, unpacked.
   private let former: [String: String]
@@ -139,6 +142,9 @@ struct ApplicationRecord {
       paths: lines(items["paths"]), hosts: lines(items["hosts"]), uncommitted: latest,
       repository: items["repository", default: ""], digests: map("image:"),
       imageVolumes: map("declares:").mapValues(lines), notes: lines(items["notes"]), composeVolumes: map("compose:"))
+    inputs.mountChoices = MountChoices(
+      copied: Set(lines(items["copied"])), kept: Set(lines(items["kept"])), accepted: Set(lines(items["accepted"])))
+    salt = items["salt", default: ""]
     recentInputs = [latest] + map("inputs:").values.map(parsed).sorted { $0.number > $1.number }
     volumes = lines(items["volumes"])
     secretOrigins = map("secret:").mapValues { String($0.prefix(ApplicationSecrets.markLength)) }
@@ -163,7 +169,9 @@ struct ApplicationRecord {
     let lists = [
       "paths": inputs.paths, "hosts": inputs.hosts, "notes": inputs.notes,
       "volumes": volumes, "repository": [inputs.repository], "origin": [amendment.origin],
-      "origin-index": ["\(amendment.index)"], "inputs": [latest.json.text()],
+      "origin-index": ["\(amendment.index)"], "inputs": [latest.json.text()], "salt": [salt],
+      "copied": inputs.mountChoices.copied.sorted(), "kept": inputs.mountChoices.kept.sorted(),
+      "accepted": inputs.mountChoices.accepted.sorted(),
     ]
     items.merge(lists.mapValues { $0.joined(separator: "\n") }) { _, new in new }
     var numbers: Set = [latest.number]

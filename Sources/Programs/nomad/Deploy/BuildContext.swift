@@ -36,6 +36,11 @@ struct BuildContext {
     }
   }
 
+  /// Whether the engine gets the file with this absolute path.
+  func sends(_ file: String) -> Bool {
+    Self.path(file, in: folder).map { !withheld.contains($0) && !Self.isIgnored($0, in: folder, by: lists) } ?? false
+  }
+
   /// Nil unless the absolute path lies below the folder.
   static func path(_ path: String, in folder: String) -> String? {
     path.hasPrefix(folder + "/") ? String(path.dropFirst(folder.count + 1)) : nil

@@ -103,6 +103,7 @@ extension Checkout {
     }
     workplace.isPipeline = identity.place.isEmpty || !["", "false", "0"].contains(call.environment("CI") ?? "")
     workplace.tracked = tracked
+    workplace.listed = listed
     if let file: String = call.system.variablesFile {
       workplace.secretFiles = [file.normalizedPath]
       workplace.tracked = { try tracked($0)?.filter { $0.key != ".env" } }
@@ -110,11 +111,14 @@ extension Checkout {
     let source: RunningApplication? = try ApplicationCopy.source(for: running.name, client, call)
     if let source { try inherit(from: source, into: &workplace, running) }
     let hosts = call.flags.isGiven(.host) ? call.flags.strings(.host).filter { !$0.isEmpty } : nil
+    let choices = try running.record.inputs.mountChoices.adding(
+      copy: call.flags.strings(.copy), keep: call.flags.strings(.keep), lose: call.flags.strings(.lose), running)
+    let sender = MountSender(workplace, running, choices: choices)
     return { [workplace] kept in
       var workplace: Workplace = workplace
       workplace.host.keptFolders = kept.folders
       workplace.host.sourceStates = kept.sourceStates
-      var application = try Application(compose: paths, hosts: hosts, at: workplace, running)
+      var application = try Application(compose: paths, hosts: hosts, at: workplace, running, sender: sender)
       application.volumeAmendments = try volumeFiles()
       application.hasGivenName = call.flags.isGiven(.name)
       application.sharing = try ApplicationCopy.sharing(by: application, running, from: source, client)

@@ -123,6 +123,24 @@ struct Checkout {
     identity.repository = name.dropLast(name.hasSuffix(".git") ? 4 : 0) + folder
   }
 
+  /// See `Workplace.listed`.
+  func listed(_ path: String) throws -> [String: Bool]? {
+    guard temporary == nil, !commit.isEmpty else { return nil }
+    let isFolder = fileExists(path + "/.")
+    let (folder, name) = isFolder ? (path, ".") : ((path + "/..").normalizedPath, path.split(separator: "/").last ?? "")
+    let words = [
+      "git", "-C", folder, "--literal-pathspecs", "ls-files", "-ztco", "--exclude-standard", "--", "\(name)",
+    ]
+    let run = try invocation.capture(words, isQuiet: true)
+    guard run.code == 0 else { return nil }
+    var bytes: [UInt8] = []
+    try run.output.forEachChunk { bytes.append(contentsOf: $0) }
+    let entries = bytes.split(separator: 0).map { line in
+      (isFolder ? "/" + String(decoding: line.dropFirst(2), as: UTF8.self) : "", line.first != UInt8(ascii: "?"))
+    }
+    return Dictionary(entries) { $0 || $1 }
+  }
+
   /// See `Workplace.tracked`.
   func tracked(_ paths: [String]) throws -> [String: Bool]? {
     guard temporary == nil, !commit.isEmpty else { return nil }

@@ -43,7 +43,9 @@ struct DeployCommand {
         Option(.dryRun, help: "Stop after the plan, and build nothing."),
         Option(.json, help: "Print the plan as JSON, and all else on standard error."),
         Option(.lose, .strings, "<name>", "Accept the loss that the plan gives this name. Repeatable."),
-        Option(.copy, .strings, "<volume>", "Fill a new volume from this one of Docker on this machine. Repeatable."),
+        Option(.keep, .strings, "<service>:<path>", "Keep the service's version of a mounted file. Repeatable."),
+        Option(
+          .copy, .strings, "<name>", "Send this machine's data: a Docker volume, or a mounted folder. Repeatable."),
         Option(.share, .strings, "<volume>", "Mount the volume that another project has under this name. Repeatable."),
         Option(.yes, help: "Accept every loss."),
         Option(.detach, help: "Do not wait for the outcome of the release."),
@@ -84,6 +86,7 @@ struct DeployCommand {
       let former: KeptData = exchange(&kept, with: wanted)
       if wanted != former, let reread = reading.reread { application = try reread(wanted) }
       (application.inputs.digests, application.inputs.imageVolumes) = (images.digests, images.volumes)
+      try application.findConflicts(with: running, client)
       printNotes(of: &application, except: &shownNotes, call)
       return wanted != former && reading.reread != nil
     }
@@ -102,6 +105,13 @@ struct DeployCommand {
       return try client.json(client.put(running.path + "/plan", [], body)).as(PlanView.self).diff
     }
     var plan = try decide { try compare($0.json) }
+    // A release that builds nothing is known by now, and with it whether its services may have a canary.
+    if plan.isChanged, images.unbuilt.isEmpty, application.job.taskGroups.contains(where: { !$0.trees.isEmpty }),
+      try keepData(isChanged: true)
+    {
+      volumes = try ApplicationVolumes(for: application, running, client)
+      plan = try decide { try compare($0.json) }
+    }
     try plan.requireRoomInRecord()
     // A script gets the plan that knows its builds, or else the last one before the command has stopped.
     let builds = plan.unbuilt
@@ -194,7 +204,7 @@ struct DeployCommand {
     try ChildProgram.requireNoInterruption()
     try requireTurn()
     if isChanged { try OrderSupport.require(for: job, client) }
-    try images?.push(call)
+    try images?.push(application.bundles, call)
     if isChanged { try MigrationSnapshot.take(before: plan, client, call) }
     let routes = JobRoutes(job, replacing: running.current, client)
     var stored = running.record.variable

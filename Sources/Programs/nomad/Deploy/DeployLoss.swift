@@ -37,7 +37,7 @@ struct DeployLoss: Equatable {
     losses += application.lostEdits.map {
       .init(name: $0, text: "what 'nomad env' has made of \($0) would give way to this checkout's value")
     }
-    losses += application.namesakes
+    losses += application.namesakes + application.mountLosses
     if let sharing: DeployLoss = application.sharing { losses.append(sharing) }
     for name in application.foreignSecrets where !running.has(.overlooksSecret) {
       losses.append(.init(name: name, text: "the secret \(name), which another checkout has set, would be replaced"))
@@ -183,11 +183,12 @@ private struct Comparison {
     }
   }
 
-  /// The sent files that both the checkout and the service have changed.
+  /// The templates that both the checkout and the service have changed.
   var editedFiles: [DeployLoss] {
     oldGroups.flatMap { old -> [DeployLoss] in
       let before: [ComposeMount] = old.mounts(ofJob: running.name, secrets: [:])
-      return old.keptPaths.filter(\.isSent).flatMap { kept -> [DeployLoss] in
+      let bundled: [String] = mounts.filter { $0.service == old.name && !$0.bundles.isEmpty }.map(\.target)
+      return old.keptPaths.filter { $0.isSent && !bundled.contains($0.path) }.flatMap { kept -> [DeployLoss] in
         let names: [String] = [old.name] + heirs(of: old.name)
         func text(of path: String, in all: [ComposeMount]) -> String? {
           all.first { names.contains($0.service) && $0.target == kept.path }?.files.first {

@@ -138,6 +138,7 @@ struct DeployPlan {
     var record = running.record
     record.inputs = application.inputs
     record.recentInputs.insert(contentsOf: [application.inputs.uncommitted, running.privateInputs], at: 0)
+    if record.salt.isEmpty { record.salt = application.sender?.salt ?? "" }
     record.volumes = Set(record.volumes + job.hostVolumes).sorted()
     record.sources.merge(application.sources) { _, new in new }
     if let secrets, application.isCompose {

@@ -33,10 +33,17 @@ struct KeptData: Equatable {
   ) -> ComposeHost.SourceState? {
     guard !group.trees.isEmpty else { return nil }
     let isRunning: Bool = running.instances.contains { $0.taskGroup == group.name && $0.isLiveAllocation }
-    let isNew: Bool = group.trees.contains { tree in !old.trees.contains { $0.path == tree.path } }
+    // The running container has written into itself, or into the files of its templates.
+    let templates: [ComposeMount] = running.mounts.filter { $0.service == old.name && !$0.files.isEmpty }
+    let isNew: Bool = group.trees.contains { tree in
+      !old.keptPaths.contains { $0.path == tree.path && ($0.isTree || $0.isSent) }
+        && (!group.mountedFiles.contains { $0.path == tree.path }
+          || templates.contains { $0.target == tree.path && !$0.isReadOnly })
+    }
     if isNew, isRunning { return .awaitsTakeover }
-    let written: [[String]?] = group.trees.map { isChanged ? running.written.paths(of: group.name, at: $0.path) : nil }
+    let known: [TaskGroupView.Kept] = group.trees.filter { tree in old.keptPaths.contains { $0.path == tree.path } }
+    let written = known.map { isChanged ? running.written.files(of: group.name, at: $0.path) : nil }
     let hasPaused: Bool = old.update.json.integer("Canary") == 0
-    return written.contains { $0.map { !$0.isEmpty } ?? hasPaused } ? .holdsData : nil
+    return written.contains { $0?.contains(where: \.isData) ?? hasPaused } ? .holdsData : nil
   }
 }

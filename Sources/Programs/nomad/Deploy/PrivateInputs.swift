@@ -94,6 +94,11 @@ struct FileClaims {
   private mutating func lack(_ path: String, _ claim: PrivateInputs.Claim) {
     if application.rememberedFiles.contains(path) || application.isSent("./" + path) {
       claims[path] = claim
+    } else if !claim.owners.contains(workplace.claimant),
+      application.bundles.contains(where: { ("./" + path).hasPrefix($0.source + "/") })
+    {
+      // The running version has it as a template.
+      losses.append(.init(name: path, text: "\(path), which another checkout has brought, would be dropped"))
     } else if claim.isComposeFile, !claim.owners.contains(workplace.claimant) {
       losses.append(.init(name: path, text: "the settings of \(path), which Git does not have, would be dropped"))
     }

@@ -160,10 +160,12 @@ extension TaskGroupView {
   /// See `GroupSchedule`.
   var schedule: String? { json["Meta"]?[GroupSchedule.key]?.string }
 
-  /// A `KeptPath` with the name of its host volume, and whether it holds sent files or a tree of sources.
+  /// A `KeptPath` with the name of its host volume, and whether it holds templates or a shared tree.
   typealias Kept = (path: String, volume: String, isSent: Bool, isTree: Bool)
 
   var trees: [Kept] { keptPaths.filter(\.isTree) }
+
+  var mountedFiles: [MountedFiles] { MountedFiles.all(in: service?.json["Meta"]?[MountedFiles.metaKey]?.string) }
 
   /// Those of `service`, without its scratch folders.
   var keptPaths: [Kept] {
@@ -197,6 +199,10 @@ extension TaskGroupView {
         mount.files.append(file)
       }
       if !mount.files.isEmpty { result.append(mount) }
+    }
+    for files in mountedFiles {
+      result.append(ComposeMount(service: name, target: files.path))
+      result[result.count - 1].bundles = files.bundles
     }
     return result
   }

@@ -102,6 +102,7 @@ enum FlagName: String, CustomStringConvertible {
   case item
   case job
   case json
+  case keep
   case keepDaily = "keep-daily"
   case keepIneligible = "keep-ineligible"
   case keepLast = "keep-last"

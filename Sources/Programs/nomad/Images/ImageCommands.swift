@@ -60,8 +60,10 @@ enum ImageCommands {
     return 0
   }
 
-  /// Returns the image's digest.
-  static func send(_ saved: SavedImage, _ client: APIClient, _ call: Invocation) throws -> String {
+  /// Returns the image's digest. `source` is the mounted path, for a `FileBundle`.
+  static func send(_ saved: SavedImage, shownAs source: String? = nil, _ client: APIClient, _ call: Invocation) throws
+    -> String
+  {
     var client = client
     client.timeouts.read = 300
     var push = ImagePush(saved: saved, client: client, call: call)
@@ -69,7 +71,8 @@ enum ImageCommands {
     let digest = push.saved.image.reference.digest
     let nodes = outcome.holders.count == 1 ? "1 host" : "\(outcome.holders.count) hosts"
     let sent = binarySize(UInt64(push.sentBytes))
-    call.console.print("==> Pushed \(saved.image.name) (\(digest.prefix(12))) to \(nodes); sent \(sent).")
+    let name = source?.withoutControls() ?? "\(saved.image.name) (\(digest.prefix(12)))"
+    call.console.print("==> Pushed \(name) to \(nodes); sent \(sent).")
     if outcome.holders.count == 1, !outcome.failure.isEmpty {
       call.console.error("Warning: there is no second copy yet: \(outcome.failure.withoutControls())")
     }
@@ -105,7 +108,7 @@ enum ImageCommands {
   }
 
   private static func list(_ client: APIClient, _ call: Invocation) throws -> Int32 {
-    let all = try images(client).sorted {
+    let all = try images(client).filter { !$0.name.hasPrefix(MountedFiles.namePrefix) }.sorted {
       ($0.namespace, $0.name, $1.pushTime.nanoseconds) < ($1.namespace, $1.name, $0.pushTime.nanoseconds)
     }
     if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(all.json) }

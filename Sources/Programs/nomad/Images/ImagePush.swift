@@ -61,7 +61,8 @@ struct ImagePush {
     let blob = saved.image.blobs[index]
     let report = LayerReport(blob, from: start, call)
     let pipeline = isPipelined ? ChunkPipeline { [call] in call.system.now() } : nil
-    func note(_ end: Int) { if index > 0 { report.show(upTo: end) } }
+    let isShown = index > 0 && (isPipelined || saved.image.architecture != MountedFiles.architecture)
+    func note(_ end: Int) { if isShown { report.show(upTo: end) } }
     func awaitOldest(_ pipeline: ChunkPipeline) throws {
       let (response, end) = try interruptible { try pipeline.receive() }
       _ = try checked(response)

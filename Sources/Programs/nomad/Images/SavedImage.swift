@@ -47,6 +47,16 @@ struct SavedImage {
     }
   }
 
+  /// `blobs` has the configuration and the layers, each with its digest and without compression.
+  init(name: String, architecture: String, blobs: [(digest: String, content: Spool)]) {
+    (image.name, image.architecture) = (name, architecture)
+    for (digest, content) in blobs {
+      var blob = ImageBlob()
+      (blob.digest, blob.size, contents[digest]) = (digest, content.count, content)
+      image.blobs.append(blob)
+    }
+  }
+
   /// Passes on a blob's content from `start`, without compression, with the offset of each chunk.
   func forEachChunk(
     of digest: String, from start: Int, chunkBytes: Int = ImageChunk.bytesMax, _ body: (Int, [UInt8]) throws -> Void

@@ -538,7 +538,11 @@ struct GroupReconciler {
     let failed = holders.map(\.allocation).filter { $0.clientStatus == .failed && !classifier.runsCurrentVersion($0) }
     let names = (changed + failed).map(\.name).filter { !taken.contains($0) }.prefix(count)
     let others = freeNames(count - names.count, avoiding: taken.union(names))
-    for name in names + others { requests.append(PlacementRequest(name: name, job: job, isCanary: true)) }
+    for name in names + others {
+      var request = PlacementRequest(name: name, job: job, isCanary: true)
+      if job.isRestart { request.restarted = changed.first { $0.name == name }.map(Box.init) }
+      requests.append(request)
+    }
     updates.canary += count
   }
 

@@ -20,6 +20,8 @@ struct PlacementRequest {
   private let predecessor: Box<Allocation>?
   var replacementKind: ReplacementKind
   var isCanary: Bool
+  /// For the canary of a restart, the allocation that it will replace.
+  var restarted: Box<Allocation>?
   var tracker: RescheduleTracker?
   /// The index of the required node in `Fleet`, the scheduler's table of nodes; nil if any node will do.
   var slot: Int?

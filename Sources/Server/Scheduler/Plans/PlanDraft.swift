@@ -333,8 +333,12 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     return (choice, eviction.victims)
   }
 
-  /// The node that has the previous allocation's data, or its public address.
+  /// The node that has the previous allocation's data, or its public address. In a restart, a Compose service takes
+  /// over the files of its former container.
   private func stickySlot(_ request: PlacementRequest, _ group: JobGroup) -> Int? {
+    if let former = request.previous ?? request.restarted?.value, group.releaseRules != nil, request.job.isRestart {
+      return slot(of: former)
+    }
     guard let previous = request.previous, group.disk.isSticky || group.disk.migrates || group.hasPublicPort else {
       return nil
     }

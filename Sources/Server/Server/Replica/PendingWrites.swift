@@ -29,7 +29,9 @@ struct PendingWrites {
     case reboot
     /// Which subnets of the private network are free.
     case subnets
+    /// A namespace, or its pushed images.
     case namespace(String)
+    case namespaceRemoval(String)
     case nodePool(String)
     /// A use of a namespace, a node pool or a root key that would prevent its deletion.
     case namespaceUse(String)

@@ -1,93 +1,91 @@
 """One application goes through the same drawn history under docker-compose and under nomadd, each on a host of its own.
 
-After each event both get a marker in every place where they can write. Every marker that Compose still has, nomadd must
-have too. HISTORIES=20 runs more than the two of a slice.
+The seed draws the mounts too: their kinds, names, paths, modes and contents. After each event both sides write a marker
+to every place where they can, and each release edits the checkout. A service must read the same bytes on both sides,
+unless the deploy has asked. HISTORIES=40 runs more than the two of a slice.
 """
 import concurrent.futures
 import os
 import pathlib
 import random
+import re
 import shutil
 import uuid
 
 import pytest
 
-from harness import eventually, expect, marks, sandbox
+from harness import Failure, eventually, expect, marks, sandbox
 from harness.host import Host
 from harness.images import Image, start_docker
 from jobs.engines.registry import Registry
 
+from .drawn_mounts import DrawnMounts
 from .faithful import IDLE
 
 REGISTRY = f"{sandbox.ADDRESS}:5000"
 FLAGS = f"--insecure-registry {REGISTRY}"
 # Collects an image two seconds after its last container.
 SETTINGS = 'client { cpu_total_compute = 4000 }\nplugin "docker" {\n config {\n gc { image_delay = "2s" }\n }\n}\n'
-# By the file that gets the markers: the entry of `volumes`. The first two need none.
-PLACES = {
-    "/own/markers": None, "/declared/markers": None, "/named/markers": "named:/named", "/unnamed/markers": "/unnamed",
-    "/notes.txt": "./notes.txt:/notes.txt", "/app.sqlite": "./app.sqlite:/app.sqlite",
-    "/settings/markers": "./settings:/settings", "/uploads/markers": "./uploads:/uploads",
-}
-WORKER_PLACES = ["/own/markers", "/declared/markers", "/queue/markers"]
-# A service that is built from its mounted sources writes to the top, to a folder of the checkout, and to a new one.
-BUILT_PLACES = ["/app/markers", "/app/media/markers", "/app/new/markers"]
 EVENTS = ["crash", "crashes", "engine", "reboot", "stop", "restart", "setting", "image", "rollback", "scaling",
           "collection", "registry"]
 COUNT = int(os.environ.get("HISTORIES", 2))
 FIRST = (int(os.environ.get("NOMADD_SLICE") or 1) - 1) * COUNT + int(os.environ.get("FIRST_SEED", 1))
 
 
-def publish(registry):
+def publish(registry, mounts):
     image = Image("store")
-    image.add_text("/declared/seed", "from the image\n").place("/own/markers").touch()
+    image.add_text(f"{mounts.declared}/seed", "from the image\n").place("/own/markers").touch()
     for edition in range(1, 8):
         image.add_text("/edition", str(edition))
-        registry.add_folder(f"store{edition}", image.root, Volumes={"/declared": {}}, Env=["PATH=/bin"])
+        registry.add_folder(f"store{edition}", image.root, Volumes={mounts.declared: {}}, Env=["PATH=/bin"])
 
 
 class Side:
     """What both have in common: a checkout, an engine and accidents."""
     killed = ""
 
-    def __init__(self, name, places):
-        self.host, self.places = Host(name), {"store": places, "worker": WORKER_PLACES, "built": BUILT_PLACES}
+    def __init__(self, name, mounts):
+        self.host, self.mounts = Host(name), mounts
         self.host.run(f"ip route add default via {sandbox.ADDRESS}")
         start_docker([self.host], [Image("busybox:1")], FLAGS)
-        self.host.run("mkdir -p shop/settings shop/uploads shop/app/media && cd shop && touch app.sqlite"
-                      " && echo first | tee notes.txt >settings/site.conf && touch app/media/empty")
-        (self.host.root / "shop/app/Dockerfile").write_text("FROM busybox:1\nCOPY . /app\n")
+        self.checkout = self.host.root / "shop"
+        mounts.create(self.checkout)
+        (self.checkout / "app/Dockerfile").write_text("FROM busybox:1\nCOPY . /app\n")
 
     def run(self, command):
         return self.host.run(f"cd shop; {command}")
 
     def write(self, edition, setting):
-        volumes = [PLACES[place] for place in self.places["store"] if PLACES[place]]
         common = f'image: "{REGISTRY}/store{edition}:1", {IDLE}, environment: {{SETTING: "{setting}"}}'
-        (self.host.root / "shop/app/edition").write_text(f"{edition}\n")
-        (self.host.root / "shop/compose.yaml").write_text(f"""name: shop
+        volumes = self.mounts.volumes
+        (self.checkout / "compose.yaml").write_text(f"""name: shop
 volumes: {{named: {{}}}}
 services:
-  store: {{{common}, volumes: {volumes}}}
-  worker: {{{common}, volumes: [/queue]}}
-  built: {{build: app, {IDLE}, environment: {{SETTING: "{setting}"}}, volumes: ["./app:/app"]}}
+  store: {{{common}, volumes: {volumes["store"]}}}
+  worker: {{{common}, volumes: {volumes["worker"]}}}
+  built: {{build: app, {IDLE}, environment: {{SETTING: "{setting}"}}, volumes: {volumes["built"]}}}
 """)
 
     def inside(self, service, script):
-        return self.host.run(f"docker exec {self.container(service)} sh -ec '{script}'")
+        return eventually(lambda: self.host.run(f"docker exec {self.container(service)} sh -ec '{script}'"), 120)
 
     def mark(self, marker):
-        for service, places in self.places.items():
-            script = "; ".join(f"mkdir -p {os.path.dirname(place)}; echo {marker} >>{place}" for place in places)
-            eventually(lambda: self.inside(service, script), 120)
+        for service, places in self.mounts.written.items():
+            script = "".join(f"mkdir -p {os.path.dirname(place)}; echo {marker} >>{place}; " for place in places)
+            self.inside(service, script + f"mkdir -p /own; echo {marker} >>/own/markers")
 
-    def markers(self):
+    def mounted(self):
+        """Each file that a service sees in a mount, with its hash, and each executable one once more."""
         found = set()
-        for service, places in self.places.items():
-            script = f"grep -H . {' '.join(places)} /declared/seed /edition /app/edition || true; echo setting $SETTING"
-            lines = eventually(lambda: self.inside(service, script), 120).splitlines()
-            found |= {f"{service} {line}" for line in lines}
+        for service, targets in self.mounts.targets.items():
+            files = f"find {' '.join(targets)} -type f"
+            script = f"{files} -exec sha256sum {{}} +; {files} -perm -100; cat /edition 2>&- || :; echo :$SETTING"
+            found |= {f"{service} {line}" for line in self.inside(service, script).splitlines()}
         return found
+
+    def own(self):
+        return {(service, marker) for service in self.mounts.targets
+                for marker in self.inside(service, "cat /own/markers 2>&- || :").split()}
 
     def crash(self):
         def process():
@@ -108,8 +106,8 @@ services:
 
 
 class Compose(Side):
-    def __init__(self, places, options):
-        super().__init__("laptop", places)
+    def __init__(self, mounts, options):
+        super().__init__("laptop", mounts)
         shutil.copy(options.compose, self.host.root)
         # Compose itself would need buildx. The mount hides the image's files, so one build serves every release.
         self.run("docker build -t shop-built app")
@@ -124,6 +122,9 @@ class Compose(Side):
         self.deploy()
 
     def restart(self):
+        self.run("../docker-compose restart")
+
+    def stop(self):
         self.deploy("--force-recreate")
 
     def scaling(self):
@@ -133,12 +134,14 @@ class Compose(Side):
     def collection(self):
         self.run("docker image prune --force")
 
-    stop, reboot = restart, Side.engine
+    reboot = Side.engine
 
 
 class Cluster(Side):
-    def __init__(self, places):
-        super().__init__("host", places)
+    def __init__(self, mounts, uses_git):
+        super().__init__("host", mounts)
+        self.commit = "git init -q; git add -Af; git -c user.name=a -c user.email=a@b commit -qm a" if uses_git else ":"
+        self.asked = []
         (self.host.config / "more.hcl").write_text(SETTINGS)
         self.host.run("nomadd init --client")
         self.host.await_cluster([self.host], [self.host])
@@ -151,7 +154,11 @@ class Cluster(Side):
         return f"{service}-{own[0]}"
 
     def deploy(self):
-        self.run("nomad deploy")
+        status, output = self.host.attempt(f"cd shop; {self.commit}; nomad deploy </dev/null")
+        if status != 0:
+            self.asked = re.findall("[(]-lose (.*)[)]", output)
+            assert self.asked, output
+            self.run("nomad deploy" + "".join(f" -lose {name}" for name in self.asked))
 
     def rollback(self):
         self.run("nomad rollback -yes shop")
@@ -187,37 +194,51 @@ def play(event, side):
         getattr(side, "deploy" if event in ("setting", "image") else event)()
 
 
+def compare(compose, cluster):
+    expected, found = compose.mounted(), cluster.mounted()
+    expect({"lacking": sorted(expected - found), "surplus": sorted(found - expected)}, {"lacking": [], "surplus": []})
+    expect(sorted(compose.own() - cluster.own()), [])
+
+
 @marks.docker
 @marks.peers("compose")
 @marks.lasts(3)
 @pytest.mark.parametrize("number", range(COUNT))
 def test_history(package, options, number):
     draw = random.Random(FIRST + number)
-    places = [place for place in PLACES if not PLACES[place] or draw.random() < 0.8]
-    sides = compose, cluster = Compose(places, options), Cluster(places)
+    mounts = DrawnMounts(draw)
+    sides = compose, cluster = Compose(mounts, options), Cluster(mounts, uses_git=draw.random() < 0.5)
     home = pathlib.Path(sandbox.HOME, "registry")
     (home / "bin").mkdir(parents=True)
     registry = Registry(home, sandbox.ADDRESS)
-    publish(registry)
-    releases = [(1, 0)]
-    for step, event in enumerate(["setting"] + draw.sample(EVENTS, 6)):
+    publish(registry, mounts)
+    releases = [(1, 0, dict(mounts.sources))]
+    for step, event in enumerate(["setting"] + draw.sample(EVENTS + ["setting"] * 2, 6)):
         former = [each for each in releases if each != releases[-1]]
         if (event == "rollback" and not former) or (event == "image" and registry.absent):
             event = "setting"
+        edited = []
         if event == "registry":
             registry.absent = list(registry.large)
         elif event == "rollback":
             releases.append(former[-1])
         elif event in ("setting", "image") and step > 0:
-            releases.append((step + 1 if event == "image" else releases[-1][0], step))
-        print(f"seed {FIRST + number}, step {step}: {event}")
+            releases.append((step + 1 if event == "image" else releases[-1][0], step, mounts.edit_sources()))
+            edited = mounts.edit_shared()
+        print(f"seed {FIRST + number}, step {step}: {event}, with {mounts.volumes}, edits {edited}")
         for side in sides:
-            side.write(*releases[-1])
+            side.write(*releases[-1][:2])
+            mounts.check_out(releases[-1][2], edited, side.checkout)
         with concurrent.futures.ThreadPoolExecutor() as pool:
             list(pool.map(play, [event] * 2, sides))
-        expect(sorted(compose.markers() - cluster.markers()), [])
+        # A question is due only for a file that both sides have changed. The answer gives Compose the checkout's too.
+        mounts.check_out(releases[-1][2], [mounts.shared_by_place[name] for name in cluster.asked], compose.checkout)
+        expect(set(edited) - {mounts.shared_by_place[name] for name in cluster.asked}, set())
+        cluster.asked = []
+        compare(compose, cluster)
         for side in sides:
             side.mark(f"after-{event}-{step}")
-    # The oracle must have something to say.
-    assert "store /declared/markers:after-setting-0" in compose.markers()
-    assert "built /app/new/markers:after-setting-0" in compose.markers()
+    # The comparison must notice a rule that throws files away by their names.
+    cluster.inside("built", f"rm {mounts.written['built'][-1]}")
+    with pytest.raises(Failure, match="lacking"):
+        compare(compose, cluster)

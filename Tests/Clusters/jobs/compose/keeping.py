@@ -101,18 +101,23 @@ def both_sides_change_a_file(host):
     app = Folder(host, "both", web(["./site:/site", "./app.db:/app.db"]),
                  files={"site/a.conf": "a", "site/b.conf": "b", "app.db": ""})
     app.run("nomad deploy")
-    write(app, "/site/a.conf", "-theirs")
-    write(app, "/app.db", "row")
-    # What the laptop writes to its own database is none of the cluster's business.
-    app.write({"site/b.conf": "b2", "app.db": "local"})
-    app.run("nomad deploy")
+    for path in ("/site/a.conf", "/app.db", "/site/new/a"):
+        write(app, path, "row" if path == "/app.db" else "-theirs")
+    app.write({"site/b.conf": "b2", "app.db": "local", "site/new/a": "ours"})
+    refusal = app.run("nomad deploy </dev/null", 1)
+    expect(re.findall("[(]-lose (.*)[)]", refusal), ["web:/app.db", "web:/site/new/a"])
+    app.write({"site/new/a": "-theirs"})
+    app.run("nomad deploy -keep web:/app.db")
     app.holds("cat /site/a.conf /site/b.conf /app.db", "a-theirsb2row")
     app.write({"site/a.conf": "a2"})
     expect_in(app.run("nomad deploy </dev/null", 1), "-lose web:/site/a.conf")
     app.holds("cat /site/a.conf", "a-theirs")
     app.run("nomad deploy -lose web:/site/a.conf")
     app.holds("cat /site/a.conf /app.db", "a2row")
-    expect_in(host.run("cat /var/lib/nomadd/host_volumes/*/replaced-*-a.conf"), "a-theirs")
+    expect_in(host.run("cat /var/lib/nomadd/host_volumes/*/replaced-*/a.conf"), "a-theirs")
+    write(app, "/site/a.conf", "-again")
+    app.run("nomad rollback -yes both 0")
+    app.holds("cat /site/a.conf /site/b.conf", "a2-againb")
     change(app, "'./site:/site', ", "")
     write(app, "/site/new", "x")
     expect_in(app.run("nomad deploy </dev/null", 1), "-lose web:/site")
@@ -146,6 +151,20 @@ def sqlite_keeps_its_last_transactions(host):
         expect(rows, str([(each,) for each in range(1, number + 1)]))
     expect(sqlite(app, ["pragma integrity_check"]), "[('ok',)]")
 
+    app.run("python3 -c \"import sqlite3; sqlite3.connect('../other.db').executescript("
+            "'create table t(a); insert into t values (42); pragma journal_mode = wal')\"")
+    sqlite(app, ["insert into t values (9)"], closes=True)
+    app.run("nomad exec wal web sh -c 'cat >/app.db' <../other.db")
+    expect(sqlite(app, ["select a from t"], closes=True), "[(42,)]")
+    app.run("cp ../other.db app.db")
+    sqlite(app, ["insert into t values (43)"])
+    # The files are equal, and only the log holds what the service has written.
+    app.run("nomad deploy </dev/null")
+    app.run("python3 -c \"import sqlite3; sqlite3.connect('app.db').executescript('insert into t values (0)')\"")
+    expect_in(app.run("nomad deploy </dev/null", 1), "this checkout's copy stays unused")
+    app.run("nomad deploy -yes && nomad deploy </dev/null")
+    expect(sqlite(app, ["select a from t"]), "[(42,), (43,)]")
+
 
 @STEPS.add
 def data_among_the_sources_outlasts_every_command(host):
@@ -174,9 +193,10 @@ def data_among_the_sources_outlasts_every_command(host):
     check("nomad stop sources && nomad job start sources")
     for path in ("/app/both", "/app/dist/a", "/app/dist/b"):
         write(app, path, "x")
-    app.write({"code": "sleep 998", "media/added": "2", "db.sqlite3": "laptop", "both": "2"})
-    check("rm media/old; nomad deploy")
-    app.holds("(cat /app/code /app/both /app/dist/*; ls /app/media)", "sleep 99821a\nadded\n")
+    app.write({"code": "sleep 998", "media/added": "2", "both": "2"})
+    expect_in(app.run("nomad deploy </dev/null", 1), "-lose web:/app/both")
+    check("rm media/old; nomad deploy -yes")
+    app.holds("(cat /app/code /app/both /app/dist/*; ls /app/media)", "sleep 99821xxa\nadded\n")
     expect(host.run("cat /var/lib/nomadd/host_volumes/*/replaced-*/both"), "1x")
     app.write({"code": "exit 1"})
     expect_in(check("! nomad deploy"), "has failed")
@@ -213,11 +233,11 @@ def sources_without_data_keep_their_canary(host):
     ports: ["8099:80"], depends_on: {{web: {{condition: service_healthy}}}}}}""",
                  files={"Dockerfile": DOCKERFILE, **code("one")})
     app.run("nomad deploy")
-    for path in ("/app/__pycache__/a", "/app/node_modules/a", "/app/debug.log"):
+    for path in ("/app/__pycache__/b", "/app/node_modules/.cache/b", "/app/debug.log"):
         write(app, path, "x")
     app.write(code("broken", "exit 1"))
     expect_in(app.run("! nomad deploy"), "has failed")
-    app.holds("cat /app/page /app/node_modules/a", "one\nonex")
+    app.holds("cat /app/page /app/node_modules/a", "one\none")
 
     app.write(code("two", "until [ -e /tmp/go ]; do sleep 0.1; done"))
     app.run("nomad deploy -detach")
@@ -226,9 +246,10 @@ def sources_without_data_keep_their_canary(host):
     host.run(f"docker exec {new} touch /tmp/go")
     eventually(lambda: expect(containers(), [new]), 120)
     eventually(lambda: app.holds("cat /app/page /app/node_modules/a /app/uploads/a", "two\ntwolate"))
+    app.holds("cat /app/__pycache__/b /app/node_modules/.cache/b /app/debug.log", "xxx")
     seen = visits()
     expect((seen[0], set(seen)), ("one", {"one", "two"}))
-    volume = [each["ID"] for each in host.api("/v1/volumes?type=host") if "canary" in each["Name"]][0]
+    volume = [each["ID"] for each in host.api("/v1/volumes?type=host") if "canary-sources" in each["Name"]][0]
     files = f"cd /var/lib/nomadd/host_volumes/{volume}*; find . -name page -o -name a | cut -d/ -f4- | sort"
     eventually(lambda: expect(host.run(files).split(), ["page", "uploads/a"]))
 
@@ -237,6 +258,10 @@ def sources_without_data_keep_their_canary(host):
 
     expect_in(app.run("nomad deploy"), "nothing has changed")
     expect(canary(), [1])
+    # The servers know of the data too, for the releases that no checkout makes.
+    eventually(lambda: expect_in(host.run("nomad node status -self -verbose"), f"{volume}=data"))
+    app.run("nomad restart -yes canary web")
+    expect(canary(), [0])
     app.write(code("three"))
     expect_in(app.run("nomad deploy"), "each release stops it first")
     expect(canary(), [0])
@@ -295,22 +320,27 @@ def a_new_mount_of_the_sources_takes_over_the_container(host):
 
 @STEPS.add
 def every_kind_of_place_is_taken_over_at_once(host):
-    """The job is stripped of its volumes, as one from before they were made."""
+    """The job has templates and no volumes, as one from before those were made."""
     volumes = '[".:/app", /unnamed, ./notes.txt:/notes.txt, ./site:/site]'
     app = Folder(host, "all", f"  web: {{{BUILT}, volumes: {volumes}}}", files={
-        "Dockerfile": DOCKERFILE + "VOLUME /store /second\n", "code": "sleep 999", "notes.txt": "first-", "site/a": ""})
+        "Dockerfile": DOCKERFILE + "VOLUME /store /second\n", "code": "sleep 999", "notes.txt": "first-",
+        "site/a": "1"})
     app.run("nomad deploy")
     job = json.loads(app.run("nomad job inspect all"))
     group = job["Job"]["TaskGroups"][0]
-    del group["Volumes"], group["Tasks"][0]["Meta"]["nomadd_kept"]
-    app.write({"../bare.json": json.dumps(job)})
+    task = group["Tasks"][0]
+    del group["Volumes"], task["Meta"]["nomadd_kept"], task["Meta"]["nomadd_files"]
+    task["Config"]["volumes"] = ["local/notes.txt:/notes.txt", "local/site:/site"]
+    task["Templates"] = [{"DestPath": "local/notes.txt", "EmbeddedTmpl": "first-"},
+                         {"DestPath": "local/site/a", "EmbeddedTmpl": "1"}]
+    app.write({"../bare.json": json.dumps(job), "site/a": "2"})
     app.run("nomad remove -yes -erase all && nomad job run -json ../bare.json")
     places = ["/app/media/a", "/store/a", "/second/a", "/unnamed/a", "/site/new", "/notes.txt"]
     for place in places:
         write(app, place, "old")
     app.write({"code": "sleep 998"})
     app.run("nomad deploy </dev/null")
-    app.holds(f"cat /app/code {' '.join(places)}", "sleep 998" + "old" * 5 + "first-old")
+    app.holds(f"cat /app/code /site/a {' '.join(places)}", "sleep 9982" + "old" * 5 + "first-old")
     states = [each["TaskStates"]["web"] for each in app.instances("web") if each["ClientStatus"] == "running"]
     expect([each["Restarts"] for each in states], [0])
 

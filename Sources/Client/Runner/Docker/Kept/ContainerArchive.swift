@@ -39,6 +39,17 @@ struct ContainerArchive: Sendable {
     if isMissing { return }
     let file: String = place + ".tar"
     defer { unsafe unlink(file) }
+    try Self.download(target, from: socket, to: file)
+    // The engines begin the names in different ways.
+    let exclusions: [String] = skipped.flatMap { path in ["./", "/", ""].map { "--exclude=\($0)\(path)" } }
+    let options: [String] = ["--numeric-owner", "--anchored", "--no-wildcards"] + exclusions
+    try KeptVolume.run(["tar"] + options + ["-xpf", file, "-C", folder])
+    guard !isFolder, unsafe rename("\(folder)/\(path.pathParts.last ?? "")", place) != 0 else { return }
+    throw VolumeFailure(cannot: "unpack it")
+  }
+
+  /// Stores the engine's response in a file, and blocks.
+  static func download(_ target: String, from socket: String, to file: String) throws {
     let output: Int32 = unsafe open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
     guard output >= 0 else { throw VolumeFailure(cannot: "create \(file)") }
     defer { close(output) }
@@ -47,11 +58,5 @@ struct ContainerArchive: Sendable {
     } catch {
       throw VolumeFailure(error.text)
     }
-    // The engines begin the names in different ways.
-    let exclusions: [String] = skipped.flatMap { path in ["./", "/", ""].map { "--exclude=\($0)\(path)" } }
-    let options: [String] = ["--numeric-owner", "--anchored", "--no-wildcards"] + exclusions
-    try KeptVolume.run(["tar"] + options + ["-xpf", file, "-C", folder])
-    guard !isFolder, unsafe rename("\(folder)/\(path.pathParts.last ?? "")", place) != 0 else { return }
-    throw VolumeFailure(cannot: "unpack it")
   }
 }

@@ -8,7 +8,7 @@ import Reactor
 extension KeptMounts {
   /// The mounts for the log and its index, if `mount` is a database whose folder no volume keeps. SQLite takes an empty
   /// log for none, and does not mind that it cannot delete these files.
-  func sqliteFiles(beside mount: TaskMount, in volume: KeptVolume, after former: FormerContainer?) async throws
+  func sqliteFiles(beside mount: TaskMount, in tree: SourceTree, after former: FormerContainer?) async throws
     -> [TaskMount]
   {
     let path: String = mount.destination
@@ -20,34 +20,37 @@ extension KeptMounts {
       // With other mounts, a restart would get another container, which lacks the files of this one.
       guard former.hasMount(at: path + "-wal") else { return [] }
     } else {
-      guard try await engine.loop.work(in: .disk, { try volume.holdsSQLite(mountedAt: path) }) else { return [] }
+      guard try await engine.loop.work(in: .disk, { try SQLiteFiles.needsLog(tree.open(), mountedAt: path) }) else {
+        return []
+      }
     }
-    let log: String = KeptVolume.sentEntry + "-wal"
-    if let former, !volume.has(log), !former.hasMount(at: path + "-wal"),
+    var unkept: ContainerArchive?
+    if let former, !former.hasMount(at: path + "-wal"),
       try await !Self.changes(of: former.id, at: path + "-wal", engine).isEmpty
     {
-      try await copy(path + "-wal", of: former.id, to: log, of: volume)
+      unkept = try await ContainerArchive(of: path + "-wal", in: former.id, engine)
     }
-    let endings: [String] = ["-wal", "-shm"]
-    try await engine.loop.work(in: .bulk) { for ending in endings { try volume.provideCompanion(ending) } }
-    return endings.map {
+    try await engine.loop.work(in: .bulk) { [unkept] in try tree.provideLog(taking: unkept) }
+    return ["-wal", "-shm"].map {
       TaskMount(source: mount.source + $0, destination: path + $0, isReadOnly: mount.isReadOnly, mode: "")
     }
   }
 }
 
-extension KeptVolume {
-  /// Whether the sent entry is a database of SQLite, or an empty file that is named like a database.
-  fileprivate func holdsSQLite(mountedAt target: String) throws -> Bool {
-    let start: [UInt8]? = try TreeFolder(trusted: directory).read(Self.sentEntry, bytesMax: TreeNames.sqliteMark.count)
-    return start == TreeNames.sqliteMark || (start == [] && TreeNames.isDatabase(target))
-  }
-
-  /// Makes an empty file with the owner and the mode of the sent entry, unless it exists.
-  fileprivate func provideCompanion(_ ending: String) throws {
-    guard let model: stat = FileTree.status(path(of: Self.sentEntry)) else { throw VolumeFailure(cannot: "find it") }
-    try fill(Self.sentEntry + ending) {
-      try Self.create($0, in: AT_FDCWD, [], mode: model.st_mode & 0o666, model.st_uid)
+extension SourceTree {
+  /// Makes the missing ones of the two files, with the owner and the mode of the database.
+  fileprivate func provideLog(taking unkept: ContainerArchive?) throws {
+    try volume.staged { staging in
+      let top = try open()
+      guard let model = try top.status(Self.rootName) else { throw VolumeFailure(cannot: "find the database") }
+      if let unkept, try top.status(SQLiteFiles.logName) == nil {
+        try unkept.unpack(at: "\(staging)/\(SQLiteFiles.logName)")
+        try volume.synchronize()
+        try TreeFolder(trusted: staging).move(SQLiteFiles.logName, to: top)
+      }
+      for name in [SQLiteFiles.logName, SQLiteFiles.indexName] where try top.status(name) == nil {
+        try top.makeFile(name, TreeItem.Access(mode: model.st_mode & 0o666, user: model.st_uid, group: model.st_gid))
+      }
     }
   }
 }

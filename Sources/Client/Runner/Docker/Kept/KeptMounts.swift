@@ -6,8 +6,7 @@ import Reactor
 import Wire
 import Workload
 
-/// Provides the plain `KeptPath`s of a task before its container is made. A path that is new to its volume gets what
-/// the instance's former container had there, or else the image's files.
+/// Provides the `KeptPath`s and the `MountedFiles` of a task before its container is made.
 struct KeptMounts {
   /// The last container that this instance had on this node, which may be that of the task's last run.
   struct FormerContainer {
@@ -37,11 +36,8 @@ struct KeptMounts {
   let allocations: String
   let engine: DockerEngine
 
-  /// Added to a task's name for the container from which its image's files are read.
-  static let sourceSuffix: String = ".files"
-
   func formerContainer() async throws -> FormerContainer? {
-    let own: ServiceInstance.Predecessor = ServiceInstance.Predecessor(id: task.id.allocation, sameTemplates: [])
+    let own: ServiceInstance.Predecessor = ServiceInstance.Predecessor(id: task.id.allocation)
     for predecessor in [own] + (task.service?.predecessors ?? []) {
       let name: String = ContainerRequest.name(TaskID(allocation: predecessor.id, task: task.id.task)).percentEncoded()
       let answer = try await engine.response("GET", "/containers/\(name)/json")
@@ -59,82 +55,62 @@ struct KeptMounts {
     -> Outcome
   {
     var outcome: Outcome = Outcome()
-    if let former { try await trees.takeOver(from: former, for: task, image: image.id) }
+    let user: String = task.user.isEmpty ? image.user : task.user
     let moved: [String] = former?.imageVolumes.map(\.volume.path) ?? []
-    let plain: [KeptPlace] = task.keptPaths.filter { $0.kept.kind == .plain }
-    for kept in plain.filter({ !moved.contains($0.destination) }) + plain.filter({ moved.contains($0.destination) }) {
-      let volume: KeptVolume = KeptVolume(directory: kept.directory)
-      let bind: [String]? = Self.bind(at: kept.destination, in: config)
-      let own: String = KeptVolume.entry(for: kept.destination, ofReplica: task.service?.index ?? 0)
-      let entry: String = bind == nil ? own : KeptVolume.sentEntry
-      let isReadOnly: Bool = bind?.dropFirst(2).contains("ro") == true
-      let mount: TaskMount = TaskMount(
-        source: volume.path(of: entry), destination: kept.destination, isReadOnly: isReadOnly, mode: "")
-      outcome.mounts.append(mount)
-      do {
-        if let bind {
-          let aside: [String] = try await send(from: bind[0], to: volume, for: image, after: former)
-          outcome.remarks += aside.map {
-            "The release has changed a file in \(kept.destination) that the service had changed too. That is now \($0)"
-          }
-          outcome.mounts += try await sqliteFiles(beside: mount, in: volume, after: former)
-        } else {
-          if try await isOutdated(entry, of: volume, at: kept.destination, by: former) {
-            let aside: String = volume.path(of: "replaced-\(engine.loop.wall.unixSeconds)-\(entry)")
-            guard unsafe rename(volume.path(of: entry), aside) == 0 else { throw VolumeFailure(cannot: "set it aside") }
-            outcome.remarks.append("The service has written \(kept.destination) anew. Its former data is now \(aside)")
-          }
-          if !volume.has(entry) {
-            try await fill(entry, of: volume, with: kept.destination, from: image, after: former)
-          }
-        }
-      } catch let failure as VolumeFailure {
-        throw Self.failure("\(kept.destination): \(failure)")
-      }
+    let plain: [KeptPlace] = task.keptPaths.filter { place in
+      place.isOwn && (moved.contains(place.destination) || place.volume.has(task.entry(of: place)))
     }
-    try await trees.provide(for: task, image: image.id, to: &outcome)
+    let mounts: [TreeMount] = task.keptPaths.filter { !plain.contains($0) }.map {
+      TreeMount($0, of: task, image: image.id, user: user)
+    }
+    do {
+      if let former { for mount in mounts { try await trees.takeOver(from: former, for: mount) } }
+      for place in plain.filter({ !moved.contains($0.destination) }) + plain.filter({ moved.contains($0.destination) })
+      {
+        try await provide(plain: place, after: former, to: &outcome)
+      }
+      for mount in mounts {
+        let tree: SourceTree = try await trees.provide(mount, remarks: &outcome.remarks)
+        let own: TaskMount = TaskMount(
+          source: tree.root, destination: mount.place.destination, isReadOnly: mount.place.isReadOnly, mode: "")
+        outcome.mounts += try await [own] + sqliteFiles(beside: own, in: tree, after: former)
+        trees.watch.follow(logOf: tree)
+      }
+      outcome.mounts += try await ReadOnlyFiles(allocations: allocations, blobs: trees.blobs, loop: engine.loop)
+        .provide(for: task)
+    } catch let failure as VolumeFailure {
+      throw Self.failure("\(failure)")
+    }
     return outcome
-  }
-
-  /// The parts of the entry of `volumes` that mounts sent files at this path.
-  static func bind(at path: String, in config: DockerConfig) -> [String]? {
-    config.volumes.map { $0.fields(separatedBy: ":") }.first { $0.count > 1 && $0[1] == path }
   }
 
   static func failure(_ text: String) -> TaskFailure {
     TaskFailure(.driver, "cannot keep the service's files: \(text)", isFinal: false)
   }
 
-  // MARK: Files of the job
+  // MARK: Plain folders
 
-  /// `place` is where the task's directory has them.
-  private func send(
-    from place: String, to volume: KeptVolume, for image: ImageStore.LocalImage, after former: FormerContainer?
-  )
-    async throws -> [String]
-  {
-    let sent: [TaskSpecification.File] = task.files.filter { ($0.path + "/").hasPrefix(place + "/") }
-    let files: [KeptVolume.SentFile] = sent.map {
-      KeptVolume.SentFile(suffix: String($0.path.dropFirst(place.count)), bytes: $0.bytes, permissions: $0.permissions)
+  /// A replica's folder is a plain entry of the volume if it has been taken over from a volume of the engine. Nothing
+  /// tells what the service has written there, so it follows no source.
+  private func provide(plain place: KeptPlace, after former: FormerContainer?, to outcome: inout Outcome) async throws {
+    let (volume, entry, path) = (place.volume, task.entry(of: place), place.destination)
+    outcome.mounts.append(TaskMount(source: volume.path(of: entry), destination: path, isReadOnly: false, mode: ""))
+    if try await isOutdated(entry, of: volume, at: path, by: former) {
+      let aside: String = volume.path(of: "replaced-\(engine.loop.wall.unixSeconds)-\(entry)")
+      guard unsafe rename(volume.path(of: entry), aside) == 0 else { throw VolumeFailure(cannot: "set \(path) aside") }
+      outcome.remarks.append("The service has written \(path) anew. Its former data is now \(aside)")
     }
-    let same: Set<String> = former?.predecessor.sameTemplates ?? []
-    let unchanged: Set<String> = Set(files.map(\.suffix).filter { same.contains(place + $0) })
-    // The former container could replace `place` itself, which `cp` does not follow, but not the folder above it.
-    let isPlain: Bool = ["local", "secrets"].contains(place.pathParts.first ?? "") && place.pathParts.count == 2
-    let origin: String? = former.map { "\(allocations)/\($0.predecessor.id)/\(task.id.task)/\(place)" }
-    // An account that the image knows by name stands for the first user of a laptop, as with Compose there.
-    let user: Substring = (task.user.isEmpty ? image.user : task.user).prefix { $0 != ":" }
-    let owner: uid_t = uid_t(user) ?? (["", "root"].contains(user) ? 0 : 1000)
-    let now: WallTime = engine.loop.wall
-    return try await engine.loop.work(in: .bulk) {
-      if isPlain, let origin, !place.hasSuffix("/.."), FileTree.status(origin) != nil {
-        try volume.fill(KeptVolume.sentEntry) { try KeptVolume.run(["cp", "-a", "-T", "--", origin, $0]) }
+    guard !volume.has(entry), let former else { return }
+    if let directory: String = former.imageVolumes.first(where: { $0.volume.path == path })?.directory {
+      return try await engine.loop.work(in: .bulk) {
+        // On one file system, a database of any size needs neither time nor room.
+        guard unsafe rename(directory, volume.path(of: entry)) != 0 else { return }
+        try volume.fill(entry) { try KeptVolume.run(["cp", "-a", "-T", "--reflink=auto", "--", directory + "/", $0]) }
       }
-      return try volume.update(files, unchanged: unchanged, owner: owner, at: now)
     }
+    let archive: ContainerArchive = try await ContainerArchive(of: path, in: former.id, engine)
+    try await engine.loop.work(in: .bulk) { try volume.fill(entry) { try archive.unpack(at: $0) } }
   }
-
-  // MARK: Folders of the container
 
   /// Whether a container that is younger than the entry has run without it, and has written to its path.
   private func isOutdated(_ entry: String, of volume: KeptVolume, at path: String, by former: FormerContainer?)
@@ -145,31 +121,6 @@ struct KeptMounts {
       created.wall.unixSeconds >= changedAt, !former.hasMount(at: path)
     else { return false }
     return try await !Self.changes(of: former.id, at: path, engine).isEmpty
-  }
-
-  private func fill(
-    _ entry: String, of volume: KeptVolume, with path: String, from image: ImageStore.LocalImage,
-    after former: FormerContainer?
-  ) async throws {
-    if let directory: String = former?.imageVolumes.first(where: { $0.volume.path == path })?.directory {
-      return try await engine.loop.work(in: .bulk) {
-        // On one file system, a database of any size needs neither time nor room.
-        guard unsafe rename(directory, volume.path(of: entry)) != 0 else { return }
-        try volume.fill(entry) { try KeptVolume.run(["cp", "-a", "-T", "--reflink=auto", "--", directory + "/", $0]) }
-      }
-    }
-    if let former, try await !Self.changes(of: former.id, at: path, engine).isEmpty {
-      return try await copy(path, of: former.id, to: entry, of: volume)
-    }
-    let reader: TaskID = TaskID(allocation: task.id.allocation, task: task.id.task + Self.sourceSuffix)
-    try await ImageReader(id: reader, allocations: allocations, engine: engine).open(image.id) { container in
-      try await copy(path, of: container, to: entry, of: volume)
-    }
-  }
-
-  func copy(_ path: String, of container: String, to entry: String, of volume: KeptVolume) async throws {
-    let archive: ContainerArchive = try await ContainerArchive(of: path, in: container, engine)
-    try await engine.loop.work(in: .bulk) { try volume.fill(entry) { try archive.unpack(at: $0) } }
   }
 
   /// What a container has added or changed in its own file system at or below a path, in the order of the paths.

@@ -17,9 +17,17 @@ final class DirectoryChanges {
 
   /// Calls `changed` once. Returns the watch, or nil if it cannot be created. A directory can have one watch at a time.
   func awaitChange(in directory: String, then changed: @escaping () -> Void) -> Int32? {
+    watch(directory, for: IN_MODIFY | IN_CREATE | IN_MOVED_TO, then: changed)
+  }
+
+  /// The same for a file that a writer closes.
+  func awaitClose(of file: String, then closed: @escaping () -> Void) -> Int32? {
+    watch(file, for: IN_CLOSE_WRITE, then: closed)
+  }
+
+  private func watch(_ path: String, for kinds: Int32, then changed: @escaping () -> Void) -> Int32? {
     if events == nil { open() }
-    let mask = UInt32(IN_MODIFY | IN_CREATE | IN_MOVED_TO) | UInt32(IN_ONESHOT)
-    let watch = unsafe inotify_add_watch(descriptor, directory, mask)
+    let watch = unsafe inotify_add_watch(descriptor, path, UInt32(kinds) | UInt32(IN_ONESHOT))
     guard watch >= 0 else { return nil }
     waiters[watch] = changed
     return watch

@@ -3,36 +3,46 @@ import Client
 import Glibc
 import Reactor
 
-/// The entry `tree-NUMBER` of a volume of sources (docs/internals/volume-data.md). It has the files that containers
-/// mount, their `TreeManifest`, and the list of editions. Its methods block.
+/// The entry `[FAMILY]tree-NUMBER` of a volume (docs/internals/mounts.md). It has the files that containers mount,
+/// their `TreeManifest`, and the list of editions. Its methods block.
 struct SourceTree: Equatable, Sendable {
-  /// Creates the files of an image or a container at its argument, which no task can reach.
+  /// Creates the files of a source or a container at its argument, which no task can reach.
   typealias Unpack = (String) throws -> Void
 
   let directory: String
+  /// See `TreeMount.family`.
+  var family: String = ""
   /// A tree that has served earlier has a lower one.
   let number: Int
 
   /// The entry that containers mount.
   static let rootName: String = "root"
-  private static let prefix: String = "tree-"
+  private static let infix: String = "tree-"
   private static let editionsName: String = "editions"
 
-  /// The oldest first.
-  static func all(in directory: String) throws -> [SourceTree] {
+  /// The oldest first. Without a `family`, those of all.
+  static func all(in directory: String, family: String? = nil) throws -> [SourceTree] {
     let top: TreeFolder = try TreeFolder(trusted: directory)
     let trees: [SourceTree] = try top.names().compactMap { name in
-      guard let number: Int32 = Int32(name.dropFirst(prefix.count)), try top.folder(name) != nil else { return nil }
-      let tree: SourceTree = SourceTree(directory: directory, number: Int(number))
-      return tree.name == name ? tree : nil
+      guard let range = name.ranges(of: infix).last, let number: Int32 = Int32(name[range.upperBound...]),
+        try top.folder(name) != nil
+      else { return nil }
+      let tree = SourceTree(directory: directory, family: String(name[..<range.lowerBound]), number: Int(number))
+      return tree.name == name && (family ?? tree.family) == tree.family ? tree : nil
     }
     return trees.sorted { $0.number < $1.number }
   }
 
+  /// The path in a container that mounts the tree at `destination`, given the folder's path in the manifest.
+  static func path(of name: String, at folder: String, in destination: String) -> String {
+    let rest: Substring = "\(folder)/\(name)".dropFirst(rootName.count + 1)
+    return destination + String(decoding: TreeFolder.unescaped(path: String(rest)), as: UTF8.self)
+  }
+
   /// The source for a mount.
   var root: String { "\(directory)/\(name)/\(Self.rootName)" }
-  private var name: String { Self.prefix + "\(number)" }
-  private var volume: KeptVolume { KeptVolume(directory: directory) }
+  var name: String { family + Self.infix + "\(number)" }
+  var volume: KeptVolume { KeptVolume(directory: directory) }
 
   func open() throws -> TreeFolder {
     guard let top: TreeFolder = try TreeFolder(trusted: directory).folder(name) else {
@@ -47,15 +57,9 @@ struct SourceTree: Equatable, Sendable {
     return String(decoding: bytes, as: UTF8.self).split(separator: "\n").map(String.init)
   }
 
-  /// The paths of its data, from its root.
-  func data() throws -> [String] {
-    try TreeChanges(of: open()).all.filter(\.isData).map { change in
-      let path: String = String("\(change.path)/\(change.name)".dropFirst(Self.rootName.count + 1))
-      return String(decoding: TreeFolder.unescaped(path: path), as: UTF8.self)
-    }
-  }
+  func changes() throws -> TreeChanges { try TreeChanges(of: open()) }
 
-  /// Makes the tree of an image. With `content`, it has those files instead, so that all differences count as data.
+  /// Makes the tree of a source. With `content`, it has those files instead, so that all differences count as data.
   func create(for mount: TreeMount, image: Unpack, content: Unpack? = nil) throws {
     try volume.fill(name) { place in
       guard unsafe mkdir(place, 0o755) == 0 else { throw VolumeFailure(cannot: "create \(place)") }
@@ -78,7 +82,12 @@ struct SourceTree: Equatable, Sendable {
       let others: [String] = try editions().filter { !mount.supersedes(edition: $0) }
       var update: TreeUpdate = TreeUpdate(
         from: try TreeManifest(reading: top), to: try TreeManifest(scanning: staged, provider: mount.provider),
-        provider: mount.provider, mountPoints: mountPoints, aside: aside, trash: staged)
+        for: mount, mountPoints: mountPoints, aside: aside)
+      // Nobody is asked about a replica's own folder, and half of an update would corrupt a database in there.
+      if mount.place.isOwn, let change: TreeChanges.Change = try update.conflict(in: top) {
+        aside.noteKept(change.name, at: change.path)
+        return try top.write(mount.edition, to: Self.editionsName)
+      }
       // After a power cut, no file may have its name without its bytes, and no manifest be ahead of the files.
       try volume.synchronize()
       try top.write("", to: Self.editionsName)

@@ -1,14 +1,15 @@
 import Glibc
+import Workload
 
-/// What the services have written, changed or deleted in a tree, outside its throw-away folders.
+/// What the services have written, changed or deleted in a tree.
 struct TreeChanges {
   /// A file, or the topmost of new folders.
   struct Change {
     /// That of its folder in the manifest.
     let path: String
     let name: String
-    /// False for litter and for what is empty, such as the points that the engine makes for mounts.
-    let isData: Bool
+    /// `unwritten` for what is new and has no byte, such as the points that the engine makes for mounts.
+    let content: KeptContent
   }
 
   let manifest: TreeManifest
@@ -16,34 +17,49 @@ struct TreeChanges {
 
   init(of top: TreeFolder) throws {
     manifest = try TreeManifest(reading: top)
-    guard let root: TreeFolder = try top.folder(SourceTree.rootName) else { return }
-    try search(root, at: "/" + SourceTree.rootName, isLitter: false, depth: 1)
+    try search([SourceTree.rootName, SQLiteFiles.logName], in: top, at: "", isTransient: false, depth: 0)
   }
 
-  private mutating func search(_ folder: TreeFolder, at path: String, isLitter: Bool, depth: Int) throws {
-    var missing: [String: [TreeItem]] = manifest.folders[path] ?? [:]
-    for name in try folder.names() {
-      let known: [TreeItem] = missing.removeValue(forKey: name) ?? []
-      guard let status: stat = try folder.status(name), TreeItem.Kind(status) != nil else { continue }
-      if status.isFolder, TreeNames.isThrowAway(folder: name, in: path) { continue }
+  var content: KeptContent { all.map(\.content).reduce(.unwritten, KeptContent.larger) }
+
+  private mutating func search(_ names: [String], in folder: TreeFolder, at path: String, isTransient: Bool, depth: Int)
+    throws
+  {
+    var missing = manifest.folders[path] ?? [:]
+    func add(_ name: String, _ content: KeptContent) {
+      let isSmaller = content == .data && (isTransient || TransientNames.contains(name))
+      all.append(Change(path: path, name: name, content: isSmaller ? .transient : content))
+    }
+    for name in names {
+      guard let status = try folder.status(name) else { continue }
+      let known = missing.removeValue(forKey: name) ?? []
+      guard TreeItem.Kind(status) != nil else { continue }
       if status.isFolder, known.hasFolder, depth < TreeManifest.depthMax, let inner = try folder.folder(name) {
-        try search(inner, at: "\(path)/\(name)", isLitter: isLitter || TreeNames.isLitter(name), depth: depth + 1)
+        let isInside = isTransient || TransientNames.contains(name)
+        try search(inner.names(), in: inner, at: "\(path)/\(name)", isTransient: isInside, depth: depth + 1)
       } else if try status.isFolder || !known.describe(name, in: folder, status) {
-        let isData: Bool =
-          try known.isEmpty ? Self.holdsData(name, in: folder, depth: depth) : !TreeNames.isLitter(name)
-        all.append(Change(path: path, name: name, isData: isData && !isLitter))
+        add(name, known.isEmpty ? try Self.content(of: name, in: folder, depth: depth) : .data)
       }
     }
-    for (name, known) in missing where known.count == 1 && !TreeNames.isThrowAway(folder: name, in: path) {
-      all.append(Change(path: path, name: name, isData: !isLitter && !TreeNames.isLitter(name)))
-    }
+    for (name, known) in missing where known.count == 1 { add(name, .data) }
   }
 
-  /// For what no image has brought.
-  static func holdsData(_ name: String, in folder: TreeFolder, depth: Int) throws -> Bool {
-    guard !TreeNames.isLitter(name), let status: stat = try folder.status(name) else { return false }
-    guard let inner: TreeFolder = try folder.folder(name) else { return status.st_size > 0 }
-    return try depth >= TreeManifest.depthMax
-      || inner.names().contains { try holdsData($0, in: inner, depth: depth + 1) }
+  /// For what no source has brought.
+  static func content(of name: String, in folder: TreeFolder, depth: Int) throws -> KeptContent {
+    guard let status = try folder.status(name) else { return .unwritten }
+    var found: KeptContent = status.st_size > 0 ? .data : .unwritten
+    if depth < TreeManifest.depthMax, let inner = try folder.folder(name) {
+      found = .unwritten
+      for file in try inner.names() where found != .data {
+        found = .larger(found, try content(of: file, in: inner, depth: depth + 1))
+      }
+    }
+    return found == .data && TransientNames.contains(name) ? .transient : found
+  }
+}
+
+extension KeptContent {
+  static func larger(_ one: KeptContent, _ other: KeptContent) -> KeptContent {
+    one == .data || other == .unwritten ? one : other
   }
 }

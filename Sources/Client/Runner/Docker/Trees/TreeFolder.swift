@@ -1,18 +1,17 @@
+import Archive
 import Base
-import Crypto
 import Descriptors
 import Glibc
 
 /// An open folder in which containers may be writing. No method follows a link, and all block.
 ///
 /// The kernel's names need not be UTF-8, and Swift would take two spellings of an accent for one name. So each name
-/// here is `escaped`.
+/// here is `FilePack.escaped`.
 final class TreeFolder {
   private let handle: OpenedFile
   private var descriptor: Int32 { handle.descriptor }
 
   private static let flags: Int32 = O_RDONLY | O_DIRECTORY | O_CLOEXEC
-  private static let chunkBytes: Int = 1 << 20
 
   /// No task may be able to replace a part of the path.
   init(trusted path: String) throws {
@@ -52,7 +51,7 @@ final class TreeFolder {
       guard let entry = unsafe readdir(listing) else { break }
       let name: String = unsafe withUnsafePointer(to: &entry.pointee.d_name) {
         unsafe $0.withMemoryRebound(to: CChar.self, capacity: 256) {
-          unsafe Self.escaped(Array(UnsafeRawBufferPointer(start: $0, count: strlen($0))))
+          unsafe FilePack.escaped(Array(UnsafeRawBufferPointer(start: $0, count: strlen($0))))
         }
       }
       if name != ".", name != ".." { names.append(name) }
@@ -72,18 +71,10 @@ final class TreeFolder {
   /// The hash of a file's bytes, or of a link's target. Nil for anything else.
   func hash(of name: String) throws -> String? {
     guard let file: OpenedFile = try opened(name) else { return nil }
-    var hashes: [UInt8] = []
-    if file.kind == S_IFLNK {
-      hashes = file.targetBytes ?? []
-    } else {
-      guard file.kind == S_IFREG else { return nil }
-      guard let readable: OpenedFile = file.readable() else { throw VolumeFailure(cannot: "read \(name)") }
-      let size: Int64 = file.size
-      for offset in stride(from: 0, to: size, by: Self.chunkBytes) {
-        hashes += Digest.sha256.of(readable.read(at: offset, min(Self.chunkBytes, Int(size - offset)))) ?? []
-      }
-    }
-    return (Digest.sha256.of(hashes) ?? []).prefix(16).hexadecimal
+    if file.kind == S_IFLNK { return FilePack.hash(ofDigests: file.targetBytes ?? []) }
+    guard file.kind == S_IFREG else { return nil }
+    guard let readable: OpenedFile = file.readable() else { throw VolumeFailure(cannot: "read \(name)") }
+    return FilePack.hash(size: Int(file.size)) { readable.read(at: Int64($0.lowerBound), $0.count) }
   }
 
   /// The start of a regular file; nil if the name is not that of one.
@@ -93,7 +84,8 @@ final class TreeFolder {
     return readable.read(at: 0, min(bytesMax, Int(file.size)))
   }
 
-  private func opened(_ name: String) throws -> OpenedFile? {
+  /// Nil if nothing has the name.
+  func opened(_ name: String) throws -> OpenedFile? {
     if let file: OpenedFile = OpenedFile(bytes: Self.unescaped(name), in: handle) { return file }
     guard errno == ENOENT else { throw VolumeFailure(cannot: "open \(name)") }
     return nil
@@ -133,6 +125,41 @@ final class TreeFolder {
 
   func removeFolderIfEmpty(_ name: String) { unsafe unlinkat(descriptor, Self.bytes(of: name), AT_REMOVEDIR) }
 
+  /// Gives a file a second name in another folder.
+  func link(_ name: String, into other: TreeFolder) throws {
+    guard unsafe linkat(descriptor, Self.bytes(of: name), other.descriptor, Self.bytes(of: name), 0) == 0 else {
+      throw VolumeFailure(cannot: "link \(name)")
+    }
+  }
+
+  func makeLink(_ name: String, to target: [UInt8]) throws {
+    guard unsafe symlinkat(target + [0], descriptor, Self.bytes(of: name)) == 0 else {
+      throw VolumeFailure(cannot: "create \(name)")
+    }
+  }
+
+  /// Makes a new file with `size` bytes. Its time has whole seconds, by which `TreeItem` knows that nobody has written.
+  func makeFile(_ name: String, _ access: TreeItem.Access, size: Int = 0, read: (Range<Int>) -> [UInt8] = { _ in [] })
+    throws
+  {
+    let path = Self.bytes(of: name).map { CChar(truncatingIfNeeded: $0) }
+    let file = unsafe openat(descriptor, path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+    guard file >= 0 else { throw VolumeFailure(cannot: "create \(name)") }
+    defer { close(file) }
+    for offset in stride(from: 0, to: size, by: FilePack.chunkBytes) {
+      let range = offset..<min(size, offset + FilePack.chunkBytes)
+      let bytes = read(range)
+      guard bytes.count == range.count, Descriptor.writeAll(bytes, to: file) else {
+        throw VolumeFailure(cannot: "write \(name)")
+      }
+    }
+    var status = stat()
+    guard unsafe fstat(file, &status) == 0, fchown(file, access.user, access.group) == 0 || geteuid() != 0,
+      fchmod(file, access.mode) == 0, case let time = timespec(tv_sec: status.st_mtim.tv_sec, tv_nsec: 0),
+      unsafe futimens(file, [time, time]) == 0
+    else { throw VolumeFailure(cannot: "write \(name)") }
+  }
+
   /// Replaces a file at once and durably.
   func write(_ text: String, to name: String) throws {
     let draft: String = name + ".new"
@@ -150,19 +177,6 @@ final class TreeFolder {
   // MARK: Names
 
   private static let percent: UInt8 = UInt8(ascii: "%")
-
-  /// Writes each byte that is not visible ASCII, and the percent sign, as `%` and two digits.
-  static func escaped(_ bytes: [UInt8]) -> String {
-    var text: [UInt8] = []
-    for byte in bytes {
-      if byte > 0x20, byte < 0x7F, byte != percent {
-        text.append(byte)
-      } else {
-        text += [percent] + [byte].hexadecimal.utf8
-      }
-    }
-    return String(decoding: text, as: UTF8.self)
-  }
 
   static func unescaped(path: String) -> [UInt8] {
     var parts: [Substring] = path.split(separator: "%", omittingEmptySubsequences: false)

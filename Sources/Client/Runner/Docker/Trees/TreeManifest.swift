@@ -1,6 +1,6 @@
 import Glibc
 
-/// What the images have put into a tree of sources. Whatever differs from it, a service has written.
+/// What its sources have put into a tree. Whatever differs from it, a service has written.
 struct TreeManifest {
   /// By the path of a folder, such as `/root/src`, and by name. A name has one version, unless an update that changes
   /// it was interrupted. Then it has each that it may have on the disk.
@@ -12,11 +12,15 @@ struct TreeManifest {
   /// Enough for two million files.
   private static let bytesMax: Int = 256 << 20
 
-  /// Describes the files of an image, which are in the entry `SourceTree.rootName` of a folder.
+  /// Describes the files of a source, which are in the entry `SourceTree.rootName` of a folder.
   init(scanning top: TreeFolder, provider: String) throws {
     try add([SourceTree.rootName], of: top, at: "", provider: provider, depth: 0)
-    guard self["", SourceTree.rootName].hasFolder else { throw VolumeFailure("the image has a file there, no folder") }
+    guard [.file, .folder].contains(self["", SourceTree.rootName].first?.kind) else {
+      throw VolumeFailure("its source is neither a file nor a folder")
+    }
   }
+
+  init() {}
 
   /// Without the file, all in the tree counts as the service's.
   init(reading top: TreeFolder) throws {
@@ -62,7 +66,7 @@ struct TreeManifest {
   private mutating func add(_ names: [String], of folder: TreeFolder, at path: String, provider: String, depth: Int)
     throws
   {
-    guard depth < Self.depthMax else { throw VolumeFailure("the image has more than \(Self.depthMax) nested folders") }
+    guard depth < Self.depthMax else { throw VolumeFailure("its source has more than \(Self.depthMax) nested folders") }
     for name in names {
       guard let item: TreeItem = try TreeItem(name, in: folder, provider: provider) else {
         // A device would be the host's.

@@ -1,38 +1,65 @@
+import Archive
 import Base
 import Client
+import Crypto
+import Glibc
 import HTTP
 import Workload
 
-/// What a task wants of a tree of sources.
+/// What a task wants of a tree.
 struct TreeMount: Sendable {
   let task: TaskID
   let place: KeptPlace
   /// The ID of the task's image.
   let image: String
-  /// The scratch folders inside, as paths from the tree's root. Their files are not copied.
-  let scratch: [String]
+  /// The task's templates, if they are the source.
+  let files: [TaskSpecification.File]
+  /// Owns the files of bundles and of templates.
+  let owner: uid_t
+  /// The replica's own folders inside, as paths from the tree's root. The image's files there are not copied.
+  let hidden: [String]
   /// Tells apart those who put the files of different images into one tree.
   let provider: String
+  /// Begins the names of the trees of a replica's own folder. It is empty for those that all replicas share.
+  let family: String
+  /// Whether the release wins where the service has changed a file too. A deploy has asked about that.
+  var replacesWrittenFiles: Bool
 
   /// The `provider` of services that have the same files.
   static let everybody: String = "*"
 
-  init(_ place: KeptPlace, of task: TaskSpecification, image: String) {
+  /// `user` is that of the container.
+  init(_ place: KeptPlace, of task: TaskSpecification, image: String, user: String = "") {
     self.task = task.id
     self.place = place
     self.image = image
-    scratch = task.scratchFolders.compactMap { $0.path(below: place.destination) }.filter { !$0.isEmpty }.sorted()
-    let own: String = TreeFolder.escaped(Array("\(task.directoryOwner.task):\(place.destination)".utf8))
-    provider = place.kept.kind == .sources ? Self.everybody : own
+    files = if case .templates = place.source { task.files } else { [] }
+    owner = TreeWriter.owner(for: user)
+    hidden = task.keptPaths.filter(\.isOwn).compactMap { $0.destination.path(below: place.destination) }
+      .filter { !$0.isEmpty }.sorted()
+    let own: String = "\(task.directoryOwner.task):\(place.destination)"
+    provider = [.mixed, .guest].contains(place.kept.kind) ? FilePack.escaped(Array(own.utf8)) : Self.everybody
+    // Several services have their scratch folders in the volume of their sources.
+    let path: String = place.kept.kind == .scratch ? own : place.destination
+    family = place.isOwn ? KeptVolume.entry(for: path, ofReplica: task.service?.index ?? 0) + "." : ""
+    replacesWrittenFiles = task.service?.isRollback != true
   }
 
-  /// Whether its image has files for the tree.
+  /// Whether it has files for the tree.
   var fills: Bool { place.kept.kind != .guest }
 
   /// Stands for those files.
   var edition: String {
-    let parts: [String] = [provider, String(image.trimmingPrefix("sha256:")), place.destination] + scratch
-    return parts.map { TreeFolder.escaped(Array($0.utf8)) }.joined(separator: " ")
+    let parts: [String]
+    switch place.source {
+    case .image: parts = [String(image.trimmingPrefix("sha256:")), place.destination] + hidden
+    case .bundles(let references): parts = references.map(\.digest)
+    case .templates(let folder):
+      parts = files.filter { ($0.path + "/").hasPrefix(folder + "/") }.map { file in
+        (Digest.sha256.of(Array(file.path.utf8.dropFirst(folder.utf8.count)) + [0] + file.bytes) ?? []).hexadecimal
+      }
+    }
+    return ([provider] + parts).map { FilePack.escaped(Array($0.utf8)) }.joined(separator: " ")
   }
 
   /// Whether a tree that gets this edition no longer has the other.
@@ -63,28 +90,30 @@ extension TreeUser {
     for inner in targets.compactMap({ $0.path(below: destination) }) {
       var path: String = "/" + SourceTree.rootName
       for part in inner.pathParts {
-        path += "/" + TreeFolder.escaped(Array(part.utf8))
+        path += "/" + FilePack.escaped(Array(part.utf8))
         mountPoints.insert(path)
       }
     }
   }
 }
 
-extension TaskSpecification {
-  var treePlaces: [KeptPlace] { keptPaths.filter(\.kept.isTree) }
-  var scratchFolders: [String] { keptPaths.filter { $0.kept.kind == .scratch }.map(\.destination) }
+extension KeptPlace {
+  var volume: KeptVolume { KeptVolume(directory: directory) }
+}
 
-  /// Adds the scratch folders to a request to create a container, and the labels for the trees among `mounts`.
+extension TaskSpecification {
+  /// The name in its volume of a replica's own folder, if that is a plain one.
+  func entry(of place: KeptPlace) -> String { KeptVolume.entry(for: place.destination, ofReplica: service?.index ?? 0) }
+
+  /// Adds the labels for the trees among `mounts` to a request to create a container.
   func addingTrees(among mounts: [TaskMount], to body: JSONValue) -> JSONValue {
-    guard !treePlaces.isEmpty, var result: JSONObject = body.object else { return body }
+    guard !keptPaths.isEmpty, var result: JSONObject = body.object else { return body }
     var labels: JSONObject = result["Labels"]?.object ?? JSONObject()
-    for mount in mounts where treePlaces.contains(where: { $0.destination == mount.destination }) {
+    for mount in mounts where keptPaths.contains(where: { $0.destination == mount.destination }) {
+      guard mount.source.hasSuffix("/" + SourceTree.rootName) else { continue }
       labels[TreeUser.labelPrefix + mount.destination] = .string(mount.source)
     }
-    var volumes: JSONObject = result["Volumes"]?.object ?? JSONObject()
-    for path in scratchFolders { volumes[path] = .object(JSONObject()) }
     result["Labels"] = .object(labels)
-    result["Volumes"] = .object(volumes)
     return .object(result)
   }
 }

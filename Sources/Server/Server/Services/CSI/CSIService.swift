@@ -294,8 +294,8 @@ struct CSIService: Service {
     _ volume: CSIVolume, for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
     let namespace = volume.key.namespace
-    guard core.replica.state.hasNamespace(namespace), !core.pending.contains(.namespace(namespace)) else {
-      throw RequestError.refused("namespace \(namespace.quoted) was changed or deleted meanwhile; try again")
+    guard core.replica.state.hasNamespace(namespace), !core.pending.contains(.namespaceRemoval(namespace)) else {
+      throw RequestError.refused("namespace \(namespace.quoted) was deleted meanwhile")
     }
     let plugin = core.replica.state.csi.plugin(volume.pluginID)
     var message = CSIRequest()

@@ -142,7 +142,7 @@ extension PushedImage {
         let running = state.allocations(of: job.key).filter { !$0.isTerminal }.compactMap(\.job)
         // A run of a periodic or parameterized job needs its image only until it has ended.
         for version in (job.parentKey == nil ? [job] : []) + running {
-          used.formUnion(version.groups.flatMap { $0.tasks }.compactMap { ImageReference(of: $0, in: namespace) })
+          used.formUnion(version.groups.flatMap { $0.tasks }.flatMap { $0.pushedReferences(in: namespace) })
         }
       }
     }

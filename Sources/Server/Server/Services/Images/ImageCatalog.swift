@@ -62,8 +62,7 @@ struct ImageCatalog {
         let running = state.allocations(of: job.key).filter { !$0.isTerminal }.compactMap(\.job)
         var seen: Set<UInt64> = []
         for version in [job] + state.versions(of: job.key) + running where seen.insert(version.version).inserted {
-          for task in version.groups.flatMap({ $0.tasks }) {
-            guard let reference = ImageReference(of: task, in: namespace) else { continue }
+          for reference in version.groups.flatMap({ $0.tasks }).flatMap({ $0.pushedReferences(in: namespace) }) {
             users[reference, default: []].insert(job.parentKey?.id ?? job.key.id)
           }
         }

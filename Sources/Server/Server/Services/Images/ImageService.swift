@@ -71,7 +71,7 @@ struct ImageService: Service {
     guard let usual = architectures.min(), !holders.nodes.isEmpty else {
       throw RequestError.invalid("images are kept on hosts that run tasks, and none is ready; see 'nomad node status'")
     }
-    guard architectures.contains(image.architecture) else {
+    guard architectures.contains(image.architecture) || image.architecture == MountedFiles.architecture else {
       throw RequestError.invalid(
         "it is built for \(image.architecture), which no host has; build it for linux/\(usual)")
     }

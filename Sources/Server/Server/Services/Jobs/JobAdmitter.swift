@@ -87,7 +87,7 @@ struct JobAdmitter: Sendable {
         case .nodePool(let name): current.nodePool(name) == state.nodePool(name)
         // Admission does not read these records.
         case .dispatch, .report, .drain, .namespaceUse, .nodePoolUse, .rootKeyUse, .token, .accessRules, .purge,
-          .oneTimeToken, .joinToken, .nodeRemoval, .subnets, .ending, .reboot, .anything:
+          .oneTimeToken, .joinToken, .nodeRemoval, .subnets, .ending, .reboot, .namespaceRemoval, .anything:
           true
         }
       }
@@ -277,6 +277,9 @@ struct JobAdmitter: Sendable {
     var job: Job
     do throws(WireError) { job = try Job(definition) } catch { throw JobRejection("the job cannot be encoded") }
     var isUnchanged: Bool { stored?.specification.isSame(as: job.specification) ?? false }
+    if !isUnchanged, definition.dropCanaries(forDataIn: state) {
+      do throws(WireError) { job = try Job(definition) } catch { throw JobRejection("the job cannot be encoded") }
+    }
     if job.tagName != nil, !isUnchanged { job = job.untagged }
     // A scaled or reverted job is copied from a version that may be stable, and Nomad servers would keep the mark.
     job.isStable = false

@@ -52,7 +52,9 @@ struct NamespaceService {
     if core.configuration.acl.isEnabled { try NamespaceRemains(names: names).remove(&core, &effects) }
     let previousIndex = core.region.raft.lastLogIndex
     core.propose(entry, .writeMeta, request.caller, &effects)
-    if core.region.raft.lastLogIndex > previousIndex { core.recordChange(to: names.map { .namespace($0) }) }
+    if core.region.raft.lastLogIndex > previousIndex {
+      core.recordChange(to: names.flatMap { [.namespace($0), .namespaceRemoval($0)] })
+    }
   }
 
   private static func checked(_ posted: Namespace) throws -> Namespace {

@@ -49,6 +49,9 @@ struct BackupSchedule {
       guard let change: VolumeChange = set.repair(in: catalog.state, at: now.wall) else { continue }
       duties.append(Duty(change: change, node: set.primary, pause: .minutes(1), mayWait: true))
     }
+    for change in UnwrittenVolumes.moves(in: catalog.state) {
+      duties.append(Duty(change: change, node: try? NodeID(change.nodeID), pause: .seconds(30)))
+    }
     if BackupCatalog.isUsed(in: catalog.state) { duties += Self.retirements(in: catalog.state) }
     if let repository = catalog.repository {
       let histories = isReadOnly ? [] : catalog.histories()

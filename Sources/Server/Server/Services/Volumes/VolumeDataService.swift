@@ -57,6 +57,8 @@ struct VolumeDataService: Service {
 
   mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
     mayAdvance = true
+    // Any volume may have to leave its host; see `UnwrittenVolumes`.
+    if checkDue == nil, core.region.isEstablished, !core.replica.state.hostVolumes.isEmpty { beginChecks(core) }
   }
 
   // MARK: Settings

@@ -173,6 +173,7 @@ struct VolumeOperation {
     case .compare: return unchangedCount < part ? .tool(.success(.done)) : work([.measure], "Looking for changes")
     case .measure, .confirm: return work([.measure], "Measuring")
     case .restore: return work([.restore], "Fetching snapshot \(plan[part].snapshot.id.prefix(8))")
+    case .create: return work([.restore], "Making it anew")
     case .copy(.live):
       return work([.send, .receive], "Copying \(plan[part].snapshot.bytes >> 20) MiB while its tasks run")
     case .copy(let pass): return work([.send, .receive], "Copying the rest", pass: pass)
@@ -204,6 +205,9 @@ struct VolumeOperation {
       return .entry(nil)
     case .record, .noteLosses:
       if step == .noteLosses {
+        if plan.steps.contains(.create), plan.source.flatMap(core.replica.state.node)?.status != Node.down {
+          throw RequestError.refused("its host has returned, so the volume stays there")
+        }
         plan.noteLosses(isRestore: plan.steps.contains(.restore), core.replica.state, at: core.now.wall)
       }
       for one in plan.parts { try OwnTables.histories.write(one.history, id: one.history.id, &core, &effects) }
@@ -541,7 +545,7 @@ struct VolumeOperation {
       activity.isFailurePublic = false
       throw RequestError.refused("the state is saved, but not all images: " + imageFailure)
     case .restore, .confirm, .copy, .withhold, .stop, .images, .pull, .checkWriter, .probeFromLeader, .probeFromTarget,
-      .awaitTurn, .noteLosses, .convert, .handOver, .awaitMirror:
+      .awaitTurn, .noteLosses, .convert, .handOver, .awaitMirror, .create:
       break
     }
   }
@@ -591,9 +595,4 @@ struct VolumeOperation {
   private static func name(of node: NodeID?, _ core: ServerCore) -> String {
     node.flatMap(core.replica.state.node)?.name ?? "its host"
   }
-}
-
-extension RequestError {
-  /// The text without an HTTP status.
-  var sentence: String { if case .coded(_, let text) = self { text } else { text } }
 }

@@ -12,6 +12,8 @@ struct VolumePlan {
     case compare
     /// Work on the target node.
     case restore, adopt
+    /// The target node makes an empty copy.
+    case create
     /// The target node gets the images of the volumes' users.
     case pull
     /// Fails unless the target node has the volume's directory.
@@ -47,7 +49,7 @@ struct VolumePlan {
     /// Whether the step is taken for one volume after the other, and not once for all.
     var isPerVolume: Bool {
       switch self {
-      case .measure, .compare, .copy, .convert, .restore, .retire: true
+      case .measure, .compare, .copy, .convert, .restore, .create, .retire: true
       default: false
       }
     }
@@ -213,6 +215,13 @@ struct VolumePlan {
       }
       return try planFind(on: holder, state)
     }
+    if let lost = source.flatMap(state.node), lost.status == Node.down, UnwrittenVolumes.isUnwritten(target, in: state)
+    {
+      _ = try setTarget(change.nodeID, state)
+      // A write that the node has not reported any more is later than this.
+      snapshot.time = WallTime(unixNanoseconds: 0) + .seconds(Int64(UInt32(clamping: lost.statusUpdatedAt)) - 60)
+      return steps = [.record, .create, .withhold, .stop, .noteLosses, .adopt, .commit]
+    }
     _ = try Self.workingNode(history.volume.config.nodeID, state)
     _ = try setTarget(change.nodeID, state)
     if target.wantedMirror?.nodeID == target.config.nodeID { return steps = [.withhold, .stop, .handOver] }
@@ -312,7 +321,7 @@ struct VolumePlan {
         self[index].history.forgetAbandonedCopy(on: "\(source)")
         var copy = AbandonedCopy()
         (copy.nodeID, copy.since) = ("\(source)", now)
-        if isRestore { copy.restoredTo = self[index].snapshot.time }
+        if isRestore || steps.contains(.create) { copy.restoredTo = self[index].snapshot.time }
         let copies = self[index].history.abandonedCopies
         // A node that has just returned is ready before it has stopped the tasks that were given up.
         let mayRun =

@@ -337,14 +337,16 @@ struct VolumeService: Service {
     let volume = operation.volume
     let isDeletion = operation.method == .hostVolumeDelete
     let namespace = volume.config.namespace
-    if operation.isNew, !core.replica.state.hasNamespace(namespace) || core.pending.contains(.namespace(namespace)) {
+    if operation.isNew,
+      !core.replica.state.hasNamespace(namespace) || core.pending.contains(.namespaceRemoval(namespace))
+    {
       // Undo the creation on the node. For a registered volume, omit the plugin so that its directory is not deleted.
       var config = volume.config
       if operation.method == .hostVolumeRegister { config.plugin = "" }
       if let node = volume.node {
         NodeCall.hostVolume(.hostVolumeDelete).send(config, to: node, &core, &effects) { _, _, _ in }
       }
-      return fail(number, "namespace \(namespace.quoted) was changed or deleted meanwhile", &core, &effects)
+      return fail(number, "namespace \(namespace.quoted) was deleted meanwhile", &core, &effects)
     }
     var deletion = VolumeDeletion()
     deletion.namespace = namespace

@@ -37,14 +37,15 @@ struct VolumeUsers {
   }
 
   /// Asks the scheduler whether it would place them on the node if the volumes were there.
-  func requireFit(on node: Node) throws(RequestError) {
+  func requireFit(on node: Node) throws(RequestError) { try requireFit(of: all.filter { !$0.isTerminal }, on: node) }
+
+  func requireFit(of users: [Allocation], on node: Node) throws(RequestError) {
     guard var profile = state.profile(of: node.id) else { throw .invalid("the record of \(node.name) cannot be read") }
     for volume in volumes {
       profile.hostVolumes[volume.config.name] = false
       profile.volumeIDs[volume.config.name] = volume.config.id
       profile.dynamicVolumes[volume.config.name] = VolumeAvailability(volume)
     }
-    let users = all.filter { !$0.isTerminal }
     let leaving = Set(users.map(\.id))
     let residents = state.allocations(on: node.id).filter { !$0.isTerminal && !leaving.contains($0.id) }
     var trial = NodeTrial(profile, residents: residents, settings: SchedulerSettings(state.scheduler))

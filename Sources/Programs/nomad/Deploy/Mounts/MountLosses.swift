@@ -1,0 +1,93 @@
+import Archive
+import Base
+import Compose
+import HTTP
+import Workload
+
+/// Finds where a service would see other bytes in a mount than under Compose on this machine.
+struct MountLosses {
+  let application: Application
+  let running: RunningApplication
+  let sender: MountSender
+
+  private var host: ComposeHost { sender.workplace.host }
+
+  /// Those that are asked about only once, because accepting them takes nothing from the cluster.
+  var unsentFiles: [DeployLoss] {
+    var losses: [DeployLoss] = []
+    let volumes = Set(application.mounts.filter { $0.label != nil && $0.source.first == "." }.map(\.source))
+    let former = Set(running.forCompose.sources.values)
+    for (source, folder) in sender.dataFolders.sorted(by: { $0.key < $1.key }) where !former.contains(source) {
+      let name = Self.shown(source)
+      let cause = source.first == "." ? "Git ignores the files in" : "only this machine has the files in"
+      losses.append(
+        .init(name: name, text: "\(cause) \(name)\(folder), so they stay here unless you add -copy \(name)"))
+    }
+    for source in volumes.intersection(former).sorted() where sender.hasCommittedFiles(in: source) {
+      let text = "\(Self.shown(source)) stays a volume, which does not get this checkout's files"
+      losses.append(.init(name: Self.shown(source), text: text + "; for those, deploy once without the mount"))
+    }
+    return losses
+  }
+
+  /// The mounts whose files from another checkout this one would replace.
+  var foreignFiles: [DeployLoss] {
+    sender.sent.filter(\.value.isTakenFromOthers).keys.sorted().map { source in
+      let name = String(source.trimmingPrefix("./"))
+      return DeployLoss(
+        name: name, text: "\(name), which another checkout has brought, would be replaced by this one's")
+    }
+  }
+
+  /// The files that both the checkout and a service have changed. `list` asks for the entries of a written folder.
+  func conflicts(list: (WrittenPaths.Answer, String) throws -> [WrittenPaths.File]) throws
+    -> (replaced: [DeployLoss], databases: [DeployLoss])
+  {
+    var (replaced, databases): ([DeployLoss], [DeployLoss]) = ([], [])
+    var seen: Set<String> = []
+    for answer in running.written.answers {
+      guard let (root, isSent) = try source(of: answer) else { continue }
+      var files = answer.files
+      while let file = files.popLast() {
+        let suffix = String(file.path.dropFirst(answer.target.count))
+        guard !file.isFolder else {
+          if sender.disk.examine(root + suffix)?.kind == .folder { files += try list(answer, file.path) }
+          continue
+        }
+        guard file.ownHash != nil, isSent(suffix), let hash = sender.disk.hash(of: root + suffix),
+          hash != file.sourceHash, hash != file.ownHash, seen.insert(root + suffix).inserted
+        else { continue }
+        let name = "\(answer.service):\(file.path)"
+        if file.isDatabase {
+          let text = "\(answer.service) has written to the database \(file.path), so this checkout's copy stays unused"
+          databases.append(DeployLoss(name: name, text: text))
+        } else {
+          let isBundle = sender.sent.values.contains { $0.path == root }
+          let remedy = isBundle ? "unless you add -keep \(name)" : "unless .dockerignore lists it"
+          let text = "\(answer.service) has changed \(file.path), which this checkout's file would replace, \(remedy)"
+          replaced.append(DeployLoss(name: name, text: text))
+        }
+      }
+    }
+    return (replaced.sorted { $0.name < $1.name }, databases.sorted { $0.name < $1.name })
+  }
+
+  /// The path on this machine from which the release fills a mount, and which of the files in there it takes.
+  private func source(of answer: WrittenPaths.Answer) throws -> (root: String, isSent: (String) -> Bool)? {
+    let mount = application.mounts.first { $0.service == answer.service && $0.target == answer.target }
+    if let mount, let sent = sender.sent[mount.source] {
+      return (sent.path, { sent.names.contains(FilePack.escaped(Array($0.utf8))) })
+    }
+    let group = application.job.taskGroups.first { $0.name == answer.service }
+    let label = KeptPath.all(in: group?.service?.json["Meta"]?[KeptPath.metaKey]?.string)
+      .first { $0.path == answer.target && $0.isTree && $0.kind != .guest }?.volume
+    guard let source = label.flatMap({ application.sources[$0] }), source.hasPrefix("sources:"),
+      let folder = application.builds.first(where: { $0.image == group?.service?.image })?.arguments.last
+    else { return nil }
+    let root = host.resolve(host.path(ofKey: String(source.trimmingPrefix("sources:"))).normalizedPath)
+    let context = try BuildContext(host.path(ofKey: folder), dockerfile: nil, secretFiles: application.secretFiles)
+    return (root, { context.sends(root + $0) })
+  }
+
+  private static func shown(_ source: String) -> String { source == "./." ? "." : source }
+}
