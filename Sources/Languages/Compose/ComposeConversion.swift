@@ -32,6 +32,8 @@ public struct ComposeHost {
   public var remembered: (String) -> String? = { _ in nil }
   /// The application that this conversion is to replace, which may be empty. Nil if the job is not being released.
   public var running: ComposeRunning?
+  /// What protects the application of which this is a copy.
+  public var inheritedChecks: AccessChecks = AccessChecks()
   /// Without it, mounted files become templates, which must be small texts.
   public var sender: (any ComposeSender)?
   /// By service, the folders with data that the file does not name, such as the `VOLUME`s of its image.

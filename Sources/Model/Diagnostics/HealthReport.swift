@@ -33,11 +33,5 @@ public struct HealthReport: Sendable {
 extension JobObservations {
   /// When a finished run ended. A node reports its ended allocations again whenever it registers, so the time of their
   /// last change is only an upper bound.
-  var endedAt: WallTime? {
-    recentAllocations.map { allocation -> WallTime in
-      let ends = allocation.taskStates().values.filter { !$0.finishedAt.isZero }.map(\.finishedAt.wall)
-      // The node's clock may be wrong, so its time is clamped to two times that the leader has set.
-      return min(max(ends.max() ?? allocation.modifyTime, allocation.createTime), allocation.modifyTime)
-    }.max()
-  }
+  var endedAt: WallTime? { recentAllocations.map(\.endTime).max() }
 }

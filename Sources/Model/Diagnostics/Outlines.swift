@@ -16,6 +16,8 @@ public struct JobOutline: Record, Sendable {
     let source: JobSource?
     /// For each group with a schedule that is in force: that schedule, and since when it is.
     var schedules: [(group: String, times: PeriodicSchedule, start: WallTime)] = []
+    /// The groups whose schedules never come, each with the reason.
+    var idleSchedules: [(group: String, reason: String)] = []
 
     /// The earlier version to go back to. The version before a rolling restart has the same specification, so
     /// reverting to it would fix nothing.
@@ -64,7 +66,13 @@ public struct JobOutline: Record, Sendable {
       active = schedule
     }
     details = Details(job: job, nextLaunch: next, schedule: active, versions: versions, source: source)
-    details?.schedules = (isStopped ? [] : job.schedules).compactMap { schedule in
+    let wanted: [GroupSchedule] = isStopped ? [] : job.schedules.filter { !$0.isPaused }
+    details?.idleSchedules = wanted.compactMap { schedule in
+      PeriodicSchedule.error(inExpression: schedule.expression, zone: schedule.zone, zones: zones).map {
+        (schedule.group, $0)
+      }
+    }
+    details?.schedules = wanted.compactMap { schedule in
       PeriodicSchedule(expression: schedule.expression, zone: schedule.zone, zones: zones)
         .map { (schedule.group, $0, job.start(of: schedule, versions: versions)) }
     }

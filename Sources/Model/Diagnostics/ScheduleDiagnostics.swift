@@ -18,11 +18,19 @@ struct ScheduleDiagnostics {
   private static let releaseGrace: Interval = .minutes(10)
 
   static func all(of parent: JobObservations, nodes: NodeDirectory) -> [Diagnostic] {
-    (parent.job.details?.schedules ?? []).flatMap { group, times, start -> [Diagnostic] in
-      let runs: [JobObservations] = parent.runs.filter { $0.job.scheduledGroup == group }
-      let found: Self = Self(parent: parent, nodes: nodes, group: group, times: times, start: start, runs: runs)
-      return [found.failure ?? found.obstacle, found.omission].compactMap(\.self)
+    let idle: [Diagnostic] = (parent.job.details?.idleSchedules ?? []).map { group, reason in
+      var diagnostic: Diagnostic = parent.diagnostic(.runsMissed, .error, "\(group) is never run.")
+      diagnostic.group = group
+      diagnostic.cause = "Its schedule has no next time: \(reason)."
+      diagnostic.remedy = "Correct the schedule, or install the zone's file on every server and restart them."
+      return diagnostic
     }
+    return idle
+      + (parent.job.details?.schedules ?? []).flatMap { group, times, start -> [Diagnostic] in
+        let runs: [JobObservations] = parent.runs.filter { $0.job.scheduledGroup == group }
+        let found: Self = Self(parent: parent, nodes: nodes, group: group, times: times, start: start, runs: runs)
+        return [found.failure ?? found.obstacle, found.omission].compactMap(\.self)
+      }
   }
 
   private var now: ScanClock { parent.now }

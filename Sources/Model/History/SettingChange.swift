@@ -8,6 +8,7 @@ public struct SettingChange {
   /// The words for a job's blocks and fields where they differ from Compose's.
   private static let words = [
     "Template": "files", "VolumeMount": "volumes", "Volume": "volumes", "Network": "ports",
+    "Meta[\(JobTask.transportsKey)]": "ports", "Meta[\(GroupSchedule.key)]": "schedule",
     "Service": "routes or check", "Meta[\(MountedFiles.metaKey)]": "files", "Meta[\(KeptPath.metaKey)]": "volumes",
     "args": "command", "Meta[\(ImageReference.metaKey)]": "build", "Meta[nomadd_after]": "depends_on",
     "Count": "instances", "MemoryMB": "reserved memory", "memory_hard_limit": "memory limit", "CPU": "reserved CPU",

@@ -58,7 +58,7 @@ struct NamingSender: ComposeSender {
 }
 
 @Suite struct ConversionTests {
-  @Test(arguments: [("", true), ("ports: ['81:81']", false), ("gpus: all", false)])
+  @Test(arguments: [("", true), ("ports: ['0.0.0.0:81:81']", false), ("gpus: all", false)])
   func `a release is reverted, and has a canary where two instances can run`(line: String, hasCanary: Bool) throws {
     let labels = "labels: ['traefik.http.routers.a.rule=Host(`a.example.com`)']\n    expose: [80]\n    "
     let text = try Converted(service: labels + line).text

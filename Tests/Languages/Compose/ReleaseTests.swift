@@ -48,8 +48,10 @@ import Testing
     #expect(converted.groups.count == 1 && converted.result.notes.contains { $0.contains("b is left out") })
   }
 
-  @Test func `each port has its names, and other ports stay published`() throws {
-    let converted = try Converted(service: "x-host: ['a:1', 'b:2', 'c:1']\n    ports: ['1:1', '22:22']")
+  @Test func `each port has its names, and another is public only if the file says so`() throws {
+    let converted = try Converted(
+      service: "x-host: ['a:1', 'b:2', 'c:1']\n    ports: ['1:1', '0.0.0.0:22:22', '5678:5678']")
+    #expect(!converted.text.contains("5678") && converted.result.notes.joined().contains("write 0.0.0.0:5678:5678."))
     #expect(converted.tags.contains("traefik.http.routers.web-1.rule=(Host(`a`) || Host(`c`))"))
     #expect(converted.tags.contains("traefik.http.routers.web-2.rule=Host(`b`)"))
     #expect(converted.text.contains("public_22") && !converted.text.contains("public_1"))
@@ -110,7 +112,7 @@ import Testing
 
   @Test(arguments: [
     ("", true), ("volumes: ['site:/a']", true), ("volumes: ['own:/a:ro']", true), ("volumes: ['own:/a']", false),
-    ("volumes: ['own:/a'], deploy: {update_config: {order: start-first}}", true), ("ports: ['1:1']", false),
+    ("volumes: ['own:/a'], deploy: {update_config: {order: start-first}}", true), ("ports: ['0.0.0.0:1:1']", false),
     ("deploy: {update_config: {order: stop-first}}", false), ("volumes: [/app/node_modules]", true),
     ("volumes: ['./a.conf:/etc/php/a.conf']", true), ("volumes: [/app/uploads]", false),
   ])

@@ -36,9 +36,9 @@ import Testing
     try folder.write(Array(Self.engine.utf8), to: "bin/docker", mode: 0o755)
     folder.agent.variables["PATH"] = folder.root + "/bin:/usr/bin:/bin"
     folder.agent.answers["/v1/images"] = try JSONValue(
-      parsing: Array(#"{"Images":[{"Name":"app:1","Current":true,"Blobs":[{"Digest":"\#(digest)"}]}]}"#.utf8))
+      parsing: Array(#"{"Images":[{"Name":"shop-web:1","Current":true,"Blobs":[{"Digest":"\#(digest)"}]}]}"#.utf8))
     #expect(folder.deploy("-detach") == 0, "\(folder.agent.errors)")
-    #expect(folder.sent.contains("app:1@sha256:" + digest))
+    #expect(folder.sent.contains("shop-web:1@sha256:" + digest))
     #expect(try String(contentsOfFile: folder.root + "/tags", encoding: .utf8).isEmpty)
   }
 

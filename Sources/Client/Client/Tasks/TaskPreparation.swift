@@ -94,6 +94,7 @@ struct TaskPreparation {
     result.labels = labels
     result.ports = resources.ports
     result.publicPorts = publicPorts
+    result.transports = task.transports
     result.ownPorts = Self.ports(of: allocated.networks)
     result.setLogLimits(of: task)
     result.environment = NameMap(

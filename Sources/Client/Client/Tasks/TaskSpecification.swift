@@ -100,6 +100,8 @@ public struct TaskSpecification: Hashable, Sendable {
   public var ports: [AllocatedPort] = []
   /// The ports of the task's own `network` block, as jobs had before Nomad 0.12.
   public var ownPorts: [AllocatedPort] = []
+  /// See `JobTask.transports`.
+  public var transports: [String: String] = [:]
   /// The labels of the `ports` that also answer at the host's IPv6 addresses.
   public var publicPorts: [String] = []
   /// False if the `logs` block is disabled.

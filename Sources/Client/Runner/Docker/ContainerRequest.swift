@@ -119,7 +119,7 @@ struct ContainerRequest {
       // Docker relays from IPv6 to a container's IPv4 address. Podman does not.
       if specification.publicPorts.contains(port.label), !isPodman, !port.hostIP.contains(":") { hosts.append("::") }
       let bindings = hosts.map { host -> JSONValue in ["HostIp": .string(host), "HostPort": .string("\(port.value)")] }
-      for kind in ["tcp", "udp"] {
+      for kind in ["tcp", "udp"] where specification.transports[port.label, default: kind] == kind {
         let name = "\(inside)/\(kind)"
         if let index = list.firstIndex(where: { $0.name == name }) {
           list[index].value += bindings

@@ -23,9 +23,17 @@ struct ComposeBuilds {
     ["http://", "https://", "git://", "ssh://", "git@"].contains(where: context.hasPrefix)
   }
 
-  /// The builds in their order. Services that are built alike share one image, unless the file or a build names theirs.
+  /// The builds in their order. Services that are built alike share one image, unless a build names theirs.
+  ///
+  /// A build is named after its application, whatever its `image` says. Under that name, it would take the place of a
+  /// registry's image in every job of the namespace.
   func choose() throws -> [ComposeConversion.Build] {
     guard services.contains(where: { $0["build"] != nil }) else { return [] }
+    var builders: [String: ComposeService] = [:]
+    for service in services.reversed() where service["build"] != nil {
+      builders[Self.fullName(service.image)] = service
+      service.image = ComposeService.buildName(of: service.name, in: project.name)
+    }
     var bases: [String: [ComposeService]] = [:]
     for service in services where service["build"] != nil { bases[service.name] = try self.bases(of: service) }
     let order = try buildOrder(bases)
@@ -40,8 +48,10 @@ struct ComposeBuilds {
         other.environment == build.environment
           && other.arguments == build.arguments.map { $0 == build.image ? other.image : $0 }
       }
-      let isNamed = isBase || services.contains { $0["image"]?.text == service.image }
-      if let twin, !isNamed { service.image = twin.image } else { builds.append(build) }
+      if let twin, !isBase { service.image = twin.image } else { builds.append(build) }
+    }
+    for service in services where service["build"] == nil {
+      service.image = builders[Self.fullName(service.image)]?.image ?? service.image
     }
     return order.flatMap { service in builds.filter { $0.image == service.image && service["build"] != nil } }.distinct
   }
@@ -131,7 +141,7 @@ struct ComposeBuilds {
     guard let build = service["build"], let context = context(of: service) else { return nil }
     for key in ["context", "dockerfile"] { try build[key]?.requireLocalChoice(of: "what is built") }
     var words = ["build", "-t", service.image]
-    if isBase, service["image"] == nil { words += ["-t", nameInCompose(of: service)] }
+    if isBase, nameInCompose(of: service) != service.image { words += ["-t", nameInCompose(of: service)] }
     if let file = build["dockerfile"] {
       let name = try file.string()
       words += ["-f", Self.isRemote(context) ? name : try local(host.absolute(name, from: context), at: file)]

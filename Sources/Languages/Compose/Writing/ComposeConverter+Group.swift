@@ -26,6 +26,11 @@ extension ComposeConverter {
       note(
         "This release stops \(service.name) first, to take over what it has written to its mounts.", at: service.value)
     }
+    if let text = service.schedule, GroupSchedule(text, of: "")?.zone == "UTC", !text.hasSuffix("UTC"),
+      let zone = service["environment"]?["TZ"], zone.text?.hasSuffix("UTC") == false
+    {
+      note("TZ does not apply to x-schedule, which is in UTC. Write the zone after its five fields.", at: zone)
+    }
     if let text = service.addressNote(names: names(of: service), among: services) {
       note(text, at: service["deploy"]?["replicas"] ?? service.value)
     }

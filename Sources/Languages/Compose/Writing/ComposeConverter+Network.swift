@@ -69,6 +69,33 @@ extension ComposeConverter {
     }
   }
 
+  /// Call it once all routes have been read.
+  func inheritChecks() {
+    let own = AccessChecks(
+      tags: Dictionary(uniqueKeysWithValues: services.map { ($0.name, $0.endpoints.flatMap(\.tags)) }))
+    for service in services {
+      let protected = service.endpoints.map {
+        ($0.port, host.inheritedChecks.protect($0.tags, of: service.name, having: own))
+      }
+      guard protected.map(\.1) != service.endpoints.map(\.tags) else { continue }
+      service.endpoints = protected
+      note(
+        "\(service.name) has the password or address filter of the application that it was copied from. To drop that, "
+          + "add -lose \(AccessChecks.lossName).", at: service.value)
+    }
+  }
+
+  /// The names of the service whose `x-host` has the name in this one's rules, if `-host` has replaced that.
+  private func successorNames(for service: ComposeService) -> [String] {
+    let owner = services.first { other in
+      (other["x-host"]?.elements ?? []).map { ($0.text ?? "").cut(at: ":").head.lowercased() }.contains { name in
+        service.labelledHost?.lowercased() == "host(`\(name)`)"
+          && !services.contains { $0.hosts.contains { $0.name == name } }
+      }
+    }
+    return owner?.hosts.map(\.name) ?? []
+  }
+
   private func router(_ service: ComposeService, _ port: Int) -> String {
     "traefik.http.routers.\(service.name.slug)-\(port)"
   }
@@ -93,7 +120,8 @@ extension ComposeConverter {
   private func tags(of service: ComposeService) throws -> [String] {
     var labels = service.traefikLabels
     let site = services.filter { $0.labelledHost == service.labelledHost && (service.hosts.isEmpty || $0 === service) }
-    let names = site.flatMap { other in other.hosts.filter { $0.port == portForLabels(of: other) }.map(\.name) }
+    var names = site.flatMap { other in other.hosts.filter { $0.port == portForLabels(of: other) }.map(\.name) }
+    if names.isEmpty { names = successorNames(for: service) }
     let routers = labels.map { $0.name.fields(".").prefix(4).joined(separator: ".") }
       .filter { $0.hasPrefix("traefik.http.routers.") }.distinct
     if !names.isEmpty, routers.count == 1 { labels.removeAll { $0.name.lowercased().hasSuffix(".entrypoints") } }

@@ -6,6 +6,8 @@ struct ComposePort: Hashable {
   /// Nil for any free port.
   var published: Int?
   var isPublic = true
+  /// `tcp` or `udp`; nil for both.
+  var transport: String?
 
   var label: String { isPublic ? published.map { "public_\($0)" } ?? "to_\(target)" : "private_\(target)" }
 }
@@ -32,26 +34,34 @@ extension ComposeConverter {
       } else if isOfIngress, usesIngress {
         note("The ingress has this port and ends TLS. \(service.name) must not redirect to HTTPS itself.", at: entry)
       } else if !service.isOnHost {
-        ports += try publish(binding, of: service)
+        ports += try publish(binding, of: service, usesIngress: usesIngress)
       }
     }
-    // The driver publishes every port for both TCP and UDP.
+    let transports = Dictionary(grouping: ports, by: \.label).mapValues { Set($0.map(\.transport)) }
+    for index in ports.indices where transports[ports[index].label]?.count != 1 { ports[index].transport = nil }
     return ports.distinct
   }
 
-  private func publish(_ binding: ComposeBinding, of service: ComposeService) throws -> [ComposePort] {
+  private func publish(_ binding: ComposeBinding, of service: ComposeService, usesIngress: Bool) throws -> [ComposePort]
+  {
     let (entry, targets, published) = (binding.entry, binding.targets, binding.published)
     let isStatic = published.count == targets.count
-    var ports = targets.indices.map { ComposePort(target: targets[$0], published: isStatic ? published[$0] : nil) }
+    var ports = targets.indices.map {
+      ComposePort(
+        target: targets[$0], published: isStatic ? published[$0] : nil, transport: binding.isUDP ? "udp" : "tcp")
+    }
     let image: String = images.baseImage(of: service)
     let isStore = StoreNames.isStore(image: image) || StoreNames.isConsole(image: image)
-    let kept = ports.filter { !binding.namesAllAddresses && (isStore || StoreNames.ports.contains($0.target)) }
+    let stores = ports.filter { isStore || StoreNames.ports.contains($0.target) }
+    // No list knows every debugger and console, so a website's further ports have to be asked for.
+    let kept = binding.namesAllAddresses ? [] : usesIngress ? ports : stores
     if let port = kept.first {
+      let subject =
+        stores.isEmpty ? "Beside a host name, this port" : "The port of a database, cache, broker or console"
       note(
-        "The port of a database, cache, broker or console stays private. Tasks reach it as "
-          + "\(service.name):\(port.target). To open it to the internet, write "
-          + "0.0.0.0:\(port.published ?? port.target):\(port.target).", at: entry)
-      service.privatePorts += kept.prefix(Self.rangeMax).map(\.target)
+        "\(subject) stays private. Tasks reach it as \(service.name):\(port.target). To open it to the internet, write "
+          + "0.0.0.0:\(port.published ?? port.target):\(port.target)\(binding.isUDP ? "/udp" : "").", at: entry)
+      service.privatePorts += stores.prefix(Self.rangeMax).map(\.target)
       let closed = Set(kept)
       ports.removeAll(where: closed.contains)
     }

@@ -78,6 +78,7 @@ extension ComposeConverter {
     if !service.kept.isEmpty { task.comment("The host keeps these paths of the container in those volumes.") }
     let lists = [
       (KeptPath.metaKey, service.kept.map(\.entry.line)), (MountedFiles.metaKey, service.mountedFiles.map(\.line)),
+      (JobTask.transportsKey, ports.compactMap { port in port.transport.map { "\(port.label)/\($0)" } }),
     ]
     task.set("meta", map: lists.filter { !$0.1.isEmpty }.map { ($0.0, $0.1.joined(separator: "\n")) })
     task.append(service.templates)

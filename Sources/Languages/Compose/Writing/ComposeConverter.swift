@@ -75,6 +75,9 @@ final class ComposeConverter {
 
   func conversion(hosts: [String]) throws -> ComposeConversion {
     for (text, place) in surveys.flatMap(\.notes) { notes.add(text, at: place) }
+    for proxy in replaced where proxy.isProxy {
+      try ReplacedProxy(service: proxy, host: host).requireUnderstood(before: services)
+    }
     try learnSecrets()
     try requireSecrecy(of: surveys)
     for service in services { try readDependencies(of: service) }
@@ -90,6 +93,7 @@ final class ComposeConverter {
     }
     retireBypassedProxies()
     for service in services { try readRoutes(of: service) }
+    inheritChecks()
     let usesIngress = services.contains { !$0.endpoints.isEmpty }
     for service in services where service.count > 0 {
       service.ports = try publicPorts(of: service, usesIngress: usesIngress)

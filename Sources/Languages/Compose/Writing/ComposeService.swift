@@ -82,7 +82,7 @@ final class ComposeService {
     self.name = name
     self.value = value
     self.position = position
-    image = try value["image"]?.string() ?? "\(project.slug)-\(name.slug):1"
+    image = try value["image"]?.string() ?? Self.buildName(of: name, in: project)
     repository = String(image.trimmingPrefix("docker.io/").trimmingPrefix("library/").prefix { $0 != ":" && $0 != "@" })
     schedule = try Self.schedule(of: value)
     count = try schedule != nil ? 0 : (value["deploy"]?["replicas"] ?? value["scale"])?.integer() ?? 1
@@ -99,6 +99,8 @@ final class ComposeService {
     default: throw (test ?? value).expected("CMD, CMD-SHELL or NONE first")
     }
   }
+
+  static func buildName(of service: String, in project: String) -> String { "\(project.slug)-\(service.slug):1" }
 
   private static func schedule(of service: ComposeValue) throws -> String? {
     // As an ordinary service, a nightly task would run at once.

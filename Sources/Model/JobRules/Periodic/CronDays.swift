@@ -14,6 +14,8 @@ struct CronDays: Sendable {
   private var lastWeekdays: [Int] = []
   /// `5#2`: the second Friday.
   private var countedWeekdays: [(weekday: Int, count: Int)] = []
+  /// In a crontab, a field that begins with a star narrows the other, also as `*/2`.
+  var needsBoth: Bool = false
 
   init(day: Substring, weekday: Substring) throws(CronError) {
     var isLast = false
@@ -59,7 +61,7 @@ struct CronDays: Sendable {
     return (1...last).filter { day in
       let byDay = { matches(day, last: last, firstWeekday: firstWeekday) }
       let byWeekday = { matches(weekday: (firstWeekday + day - 1) % 7, of: day, last: last) }
-      if days.isRestricted, weekdays.isRestricted { return byDay() || byWeekday() }
+      if days.isRestricted, weekdays.isRestricted, !needsBoth { return byDay() || byWeekday() }
       return byDay() && byWeekday()
     }
   }

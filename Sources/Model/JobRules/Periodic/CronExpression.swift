@@ -6,7 +6,7 @@ public struct CronExpression: Sendable {
   private let seconds: CronField
   private let minutes: CronField
   private let hours: CronField
-  private let days: CronDays
+  private var days: CronDays
   private let months: CronField
   private let years: CronField
 
@@ -27,6 +27,17 @@ public struct CronExpression: Sendable {
     days = try CronDays(day: fields[3], weekday: fields[5])
     months = try CronField(.month, fields[4])
     years = try CronField(.year, fields[6])
+  }
+
+  /// Parses five fields, or a name, as Debian's crontab does. A range that runs backwards means nothing there, and here
+  /// goes on from the field's start.
+  init(crontab text: String) throws(CronError) {
+    let fields = (Self.names[text == "@midnight" ? "@daily" : text] ?? text).split(whereSeparator: \.isWhitespace)
+    let kinds: [CronField.Kind] = [.minute, .hour, .day, .month, .weekday]
+    try self.init(
+      zip(fields, kinds).map { field, kind in field.split(separator: ",").map(kind.spelledOut).joined(separator: ",") }
+        .joined(separator: " "))
+    days.needsBoth = fields[2].first == "*" || fields[4].first == "*"
   }
 
   /// The next matching time after `clock`; nil if there is none. Both are seconds since 1970 in local time.

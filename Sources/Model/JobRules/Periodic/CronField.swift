@@ -31,6 +31,22 @@ struct CronField: Sendable {
       guard digits, text.utf8.count <= 4, let number = Int(text), range.contains(number) else { return nil }
       return number
     }
+
+    /// The numbers of an element that Nomad would take as empty or refuse: a range that runs backwards, or a step
+    /// beyond the field's end. Any other stays as it is.
+    func spelledOut(_ element: Substring) -> String {
+      let parts = element.split(separator: "/")
+      let ends =
+        parts.first == "*"
+        ? [range.lowerBound, range.upperBound] : (parts.first ?? "").split(separator: "-").map(number)
+      guard ends.count == 2, let first = ends[0], let last = ends[1], parts.count <= 2,
+        let step = parts.count == 2 ? Int(parts[1]) : 1, step > 0, first > last || step > range.upperBound
+      else { return String(element) }
+      // Sunday is both 0 and 7, and must count once.
+      let end = name == Self.weekday.name ? 6 : range.upperBound
+      let all = first <= last ? Array(first...last) : Array(first..<end + 1) + Array(range.lowerBound...last)
+      return all.enumerated().filter { $0.offset % step == 0 }.map { "\($0.element)" }.joined(separator: ",")
+    }
   }
 
   let kind: Kind

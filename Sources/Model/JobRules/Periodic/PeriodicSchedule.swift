@@ -47,17 +47,20 @@ public struct PeriodicSchedule: Sendable {
 
   /// Nil if it is invalid; see `error`.
   public init?(expression: String, zone name: String, zones: TimeZones) {
-    guard let zone: ZoneRules = zones.rules(name), let parsed = try? CronExpression(expression) else { return nil }
+    guard let zone: ZoneRules = zones.rules(name), let parsed = try? CronExpression(crontab: expression) else {
+      return nil
+    }
     self.zone = zone
     expressions = [parsed]
     keepsTimesOfDay = expression != "@hourly" && expression.split(separator: " ").dropFirst().first?.first != "*"
   }
 
-  /// Why there is no such schedule; nil if there is.
+  /// Why such a schedule would never come; nil if it would.
   public static func error(inExpression expression: String, zone: String, zones: TimeZones) -> String? {
     guard zones.rules(zone) != nil else { return "the servers know no time zone \(zone.quoted)" }
-    do throws(CronError) { _ = try CronExpression(expression) } catch { return error.text }
-    return nil
+    do throws(CronError) {
+      return try CronExpression(crontab: expression).next(after: 0) == nil ? "no date has that day and month" : nil
+    } catch { return error.text }
   }
 
   /// The schedule of a stored job's `Periodic`; `nil` if it is invalid, see `errors`.

@@ -2,6 +2,13 @@ import Base
 import Wire
 
 extension Allocation {
+  /// When its last task has ended. The node's clock may be wrong, so that lies between two times that the leader has
+  /// set.
+  public var endTime: WallTime {
+    let ends: [WallTime] = taskStates().values.filter { !$0.finishedAt.isZero }.map(\.finishedAt.wall)
+    return min(max(ends.max() ?? modifyTime, createTime), modifyTime)
+  }
+
   /// How long the last report of a terminal allocation is believed. Nothing corrects that report if the node is lost.
   private static let stoppingTimeMax = Interval.minutes(10)
 

@@ -6,7 +6,8 @@ import Wire
 /// The group has the count 0. For each time, the leader launches a *run*: a child job of type `batch` with only that
 /// group. So a schedule is released, reverted and removed with its job, and a run has the job's identity and names.
 public struct GroupSchedule: Hashable, Sendable {
-  /// The key in the group's `meta`. Its value is a cron expression, perhaps followed by a time zone.
+  /// The key in the group's `meta`. Its value is a cron expression, perhaps after `paused`, and perhaps followed by a
+  /// time zone.
   public static let key: String = "nomadd_schedule"
   /// The key in a run's `meta` for the service names of its whole job, with spaces between them. A run must not take
   /// another job's `db` while its own is down.
@@ -21,15 +22,25 @@ public struct GroupSchedule: Hashable, Sendable {
   public let group: String
   public let expression: String
   public let zone: String
+  /// Whether it runs only when asked to.
+  public let isPaused: Bool
+
+  private static let pausedPrefix: String = "paused "
 
   /// Nil if the text lacks the `form`. The fields themselves are not checked.
   public init?(_ text: String, of group: String) {
-    let words: [Substring] = text.split(whereSeparator: \.isWhitespace)
-    let count: Int = text.hasPrefix("@") ? 1 : 5
+    isPaused = text.hasPrefix(Self.pausedPrefix)
+    let words: [Substring] = text.trimmingPrefix(Self.pausedPrefix).split(whereSeparator: \.isWhitespace)
+    let count: Int = words.first?.hasPrefix("@") == true ? 1 : 5
     guard words.count == count || (words.count == count + 1 && words[count].first?.isLetter == true) else { return nil }
     self.group = group
     expression = words.prefix(count).joined(separator: " ")
     zone = words.count > count ? String(words[count]) : "UTC"
+  }
+
+  /// The value of `key` for the same times.
+  public func text(isPaused: Bool) -> String {
+    (isPaused ? Self.pausedPrefix : "") + expression + (zone == "UTC" ? "" : " " + zone)
   }
 
   /// What the IDs of the group's runs begin with. The time of the launch follows, in Unix seconds.

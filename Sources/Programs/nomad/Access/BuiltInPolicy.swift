@@ -56,6 +56,10 @@ struct BuiltInPolicy: Equatable {
     var lines = ["namespace \((namespace ?? "*").quoted) {", "  policy = \"read\""]
     lines.append("  capabilities = \(Self.list(extras))")
     lines += ["  variables {", "    path \"*\" { capabilities = \(Self.list(variableRights)) }", "  }", "}"]
+    // The ingress has the keys of all certificates and the DNS provider's token, which its jobs could read too.
+    if isEverywhere, kind == .deployer {
+      lines += ["namespace \"ingress\" {", "  policy = \"read\"", "  capabilities = \(Self.list(["read-logs"]))", "}"]
+    }
     // Host volume rules are not namespaced, so match a name prefix. Two hyphens keep `shop` from matching `shop-eu`.
     if kind != .viewer { lines.append("host_volume \"\(namespace.map { $0 + "--" } ?? "")*\" { policy = \"write\" }") }
     let managesCluster = kind == .admin && isEverywhere

@@ -76,7 +76,7 @@ struct ApplicationImages {
         throw ClientError(text: "\(build.image) cannot be the name of a build; use one such as myapp:1")
       }
       builds[name] = running.map(\.pushedBuild).first { $0.hasPrefix(name + "@") }
-      try build.withhold(application.secretFiles, call.system)
+      try build.withhold(application.secretFiles, call)
       try build.fit(to: listing?.texts("Architectures") ?? [], call)
       unbuilt.append((name, build))
       changes.append(.init("image", name, "to be built; its services are replaced if it differs"))

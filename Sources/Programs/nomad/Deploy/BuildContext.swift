@@ -16,8 +16,11 @@ struct BuildContext {
   /// The engine reads these even if they are ignored.
   private let essentials: [String]
 
-  /// All paths are absolute. `dockerfile` is nil for the usual one.
-  init(_ path: String, dockerfile: String?, secretFiles: [String]) throws {
+  /// All paths are absolute. `dockerfile` is nil for the usual one. `ignoredByGit` picks from paths in a folder.
+  init(
+    _ path: String, dockerfile: String?, secretFiles: [String],
+    ignoredByGit: (_ paths: [String], _ folder: String) throws -> [String] = { _, _ in [] }
+  ) throws {
     let folder = LocalSystem.resolve(path)
     func inside(_ path: String) -> String? { Self.path(path, in: folder) }
     let recipes = dockerfile.map { [$0] } ?? ["Dockerfile", "dockerfile", "Containerfile"].map { folder + "/" + $0 }
@@ -26,10 +29,15 @@ struct BuildContext {
     let lists = try names.map { IgnoreList(fileExists($0) ? try savedText(readFile($0), of: $0) : "") }
     essentials = (recipes + names).flatMap { [$0, LocalSystem.resolve($0)] }.compactMap(inside)
     (self.folder, self.lists) = (folder, lists)
-    // By a wide convention, such files have the secrets of one developer, and no Compose file names them.
-    let personal: [String] = entries().filter {
-      $0.hasSuffix(".local") && $0.split(separator: "/").last?.hasPrefix(".env.") == true
+    let all: [String] = entries()
+    let variables: [String] = all.filter { path in
+      let name: Substring = path.split(separator: "/").last ?? ""
+      return (name.hasPrefix(".env") || name.hasSuffix(".env")) && !Self.isFolder(folder + "/" + path)
     }
+    // By a wide convention, `.env.local` has the secrets of one developer, also outside Git.
+    let personal: [String] =
+      try variables.filter { $0.hasSuffix(".local") } + (variables.isEmpty ? [] : ignoredByGit(variables, folder))
+      + all.filter { FilesOnDisk().isClusterSecret(at: folder + "/" + $0) }
     let secrets = secretFiles.filter(fileExists).map(LocalSystem.resolve).compactMap(inside) + personal
     withheld = Set(secrets).sorted().filter { path in
       !lists.contains { $0.asks(for: path) } && !Self.isIgnored(path, in: folder, by: lists)

@@ -1,6 +1,7 @@
 import Base
 import Compose
 import HTTP
+import IngressRecords
 import JobRules
 import Workload
 
@@ -110,6 +111,12 @@ extension Checkout {
     }
     let source: RunningApplication? = try ApplicationCopy.source(for: running.name, client, call)
     if let source { try inherit(from: source, into: &workplace, running) }
+    if !call.flags.strings(.lose).contains(AccessChecks.lossName), let job = (source ?? running).current {
+      let tags = job.taskGroups.map {
+        ($0.name, $0.services.map(\.tags).filter(TraefikTags.asksForRoutes).flatMap { $0 })
+      }
+      workplace.host.inheritedChecks = AccessChecks(tags: Dictionary(tags) { $1 }, onlyInherited: source == nil)
+    }
     let hosts = call.flags.isGiven(.host) ? call.flags.strings(.host).filter { !$0.isEmpty } : nil
     let choices = try running.record.inputs.mountChoices.adding(
       copy: call.flags.strings(.copy), keep: call.flags.strings(.keep), lose: call.flags.strings(.lose), running)

@@ -96,8 +96,11 @@ struct DeployCommand {
     func decide(_ compare: (JobView) throws -> DiffView) rethrows -> DeployPlan {
       var pinned = application
       pinned.submitted.job = images.pinned(application.job)
+      let times: [DeployPlan.Change] = pinned.job.taskGroups.compactMap(\.schedule).map {
+        DeployPlan.Change("runs", $0.group, $0.summary(at: call.system.now()))
+      }
       return DeployPlan(
-        pinned, running, diff: try compare(pinned.job), found: images.changes + volumes.changes,
+        pinned, running, diff: try compare(pinned.job), found: images.changes + volumes.changes + times,
         homes: volumes.homes.mapValues(\.id), unbuilt: images.unbuilt.map(\.name), commit: checkout.commit)
     }
     func compare(_ job: JSONValue) throws -> DiffView {

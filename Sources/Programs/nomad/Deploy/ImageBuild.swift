@@ -27,14 +27,20 @@ struct ImageBuild {
   }
 
   /// Finds the `contexts`. The paths of `secretFiles` are absolute.
-  mutating func withhold(_ secretFiles: [String], _ system: LocalSystem) throws {
+  mutating func withhold(_ secretFiles: [String], _ call: Invocation) throws {
+    let system: LocalSystem = call.system
     for position in arguments.indices.dropFirst() {
       let isMain = position == arguments.count - 1
       guard isMain || arguments[position - 1] == "--build-context" else { continue }
       let path = isMain ? arguments[position] : String(arguments[position].drop { $0 != "=" }.dropFirst())
       let dockerfile = isMain ? dockerfilePosition.map { system.absolute(arguments[$0]).normalizedPath } : nil
       // An address is no folder that has files.
-      let context = try BuildContext(system.absolute(path), dockerfile: dockerfile, secretFiles: secretFiles)
+      let context = try BuildContext(system.absolute(path), dockerfile: dockerfile, secretFiles: secretFiles) {
+        paths, folder in
+        // Outside Git, this prints nothing.
+        let words = ["git", "-C", folder, "-c", "core.quotePath=off", "check-ignore", "--"] + paths
+        return try call.capture(["sh", "-c", "\"$@\"", "sh"] + words, isQuiet: true).lines.filter(paths.contains)
+      }
       if !context.withheld.isEmpty { contexts[position] = context }
     }
   }

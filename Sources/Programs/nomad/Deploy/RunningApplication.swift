@@ -157,8 +157,7 @@ extension TaskGroupView {
   /// The task that has the group's name, as the container of a Compose service has.
   var service: TaskView? { tasks.first { $0.name == name } }
 
-  /// See `GroupSchedule`.
-  var schedule: String? { json["Meta"]?[GroupSchedule.key]?.string }
+  var schedule: GroupSchedule? { json["Meta"]?[GroupSchedule.key]?.string.flatMap { GroupSchedule($0, of: name) } }
 
   /// A `KeptPath` with the name of its host volume, and whether it holds templates or a shared tree.
   typealias Kept = (path: String, volume: String, isSent: Bool, isTree: Bool)

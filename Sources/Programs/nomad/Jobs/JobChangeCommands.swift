@@ -247,6 +247,9 @@ enum JobChangeCommands {
       }
       RegistrationOutput.printWarnings(answer.warnings, call)
       let job = try match.client.get(match.path, as: JobView.self)
+      if let schedule = job.taskGroups.first(where: { $0.name == group })?.schedule {
+        call.console.print("\(group) is \(schedule.summary(at: call.system.now()))".withoutControls())
+      }
       if job.stop, count > 0 {
         let start = "nomad job start " + match.arguments
         call.console.error("The count is saved, but \(match.id) is stopped. Nothing runs until '\(start)'.")

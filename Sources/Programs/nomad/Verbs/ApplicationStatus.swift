@@ -29,7 +29,8 @@ struct ApplicationStatus {
       return isLast || ["pending", "running"].contains(instance.clientStatus)
     }
     guard !present.isEmpty else {
-      let idle: String = service.schedule.map { "scheduled: " + $0 } ?? (service.count == 0 ? "stopped" : "no instance")
+      let idle: String =
+        service.schedule?.summary(at: call.system.now()) ?? (service.count == 0 ? "stopped" : "no instance")
       return [[service.name, "-", "-", "-", "-", job.stop ? "stopped" : idle.withoutControls()]]
     }
     return present.map { instance in

@@ -44,6 +44,7 @@ def a_wrong_schedule_is_refused(host):
     expect_in(deploy(host, "a", schedule="3 o'clock", status=1), "compose.yaml:", "five fields")
     expect_in(deploy(host, "a", schedule="0 25 * * *", status=1), "the schedule of nightly")
     expect_in(deploy(host, "a", schedule="0 3 * * * Europe/Bonn", status=1), "no time zone")
+    expect_in(deploy(host, "a", schedule="0 3 31 2 *", status=1), "no date has")
 
 
 @STEPS.add
@@ -55,8 +56,8 @@ def a_run_has_the_release_with_its_secrets_volumes_and_names(host):
     expect_in(host.run("nomad logs shop nightly"), "a page 14")
     expect_in(host.run("nomad logs shop"), "a page 14")
     eventually(lambda: expect_in(host.run("nomad history shop nightly"), "shop.nightly finished"))
-    expect_in(host.run("nomad scale shop nightly=1", 1), "count must be 0")
-    expect_in(host.run("nomad status shop"), f"scheduled: {NEVER}")
+    expect_in(host.run("nomad scale shop nightly=2", 1), "count must be 0")
+    expect_in(host.run("nomad status shop"), f"scheduled: {NEVER}, next at ", "-02-29T00:00:00+01:00")
     expect_in(host.run("nomad exec -new shop nightly true", 1), "nomad restart shop nightly")
 
 

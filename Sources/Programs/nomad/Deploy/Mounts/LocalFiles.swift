@@ -19,6 +19,12 @@ extension LocalFiles {
     guard let entry = examine(path), entry.kind == .file else { return nil }
     return FilePack.hash(size: entry.size) { read(path, $0) }
   }
+
+  /// The README has it written into the current folder, and it gives all power over the cluster.
+  func isClusterSecret(_ known: FilePack.Entry? = nil, at path: String) -> Bool {
+    guard let entry = known ?? examine(path), entry.kind == .file else { return false }
+    return (40...200).contains(entry.size) && read(path, 0..<4) == Array("ns1.".utf8)
+  }
 }
 
 struct FilesOnDisk: LocalFiles {

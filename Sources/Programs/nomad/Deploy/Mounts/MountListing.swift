@@ -62,7 +62,7 @@ struct MountListing {
         if entry.size > 0 { dataFolders.append(String(name.prefix(upTo: name.lastIndex(of: "/") ?? name.endIndex))) }
         return
       }
-      guard !isClusterSecret(entry, at: path) else { return }
+      guard !disk.isClusterSecret(entry, at: path) else { return }
       // The other bits depend on each clone's umask. An empty file is there to be written, by whichever user.
       let isOpen = entry.mode & 0o002 != 0 || entry.size == 0
       if entry.kind == .file { entry.mode = (entry.mode & 0o100 == 0 ? 0o644 : 0o755) | (isOpen ? 0o022 : 0) }
@@ -87,9 +87,4 @@ struct MountListing {
   }
 
   private func hasKnownFiles(in folder: String) -> Bool { known?.keys.contains { $0.hasPrefix(folder + "/") } == true }
-
-  /// The README has it written into the current folder, and it gives all power over the cluster.
-  private func isClusterSecret(_ entry: FilePack.Entry, at path: String) -> Bool {
-    entry.kind == .file && (40...200).contains(entry.size) && disk.read(path, 0..<4) == Array("ns1.".utf8)
-  }
 }

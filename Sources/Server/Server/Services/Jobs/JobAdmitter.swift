@@ -178,7 +178,13 @@ struct JobAdmitter: Sendable {
       throw JobRejection(text)
     }
     let count = wanted.count ?? 0
-    let scaled = try job.scaled(group: wanted.group, to: count)
+    var scaled = try job.scaled(group: wanted.group, to: count)
+    // A schedule has no instances, so these counts pause and resume it.
+    scaled.changeEach(\.groups) { group in
+      guard group.name == wanted.group, let schedule = group.schedule, (0...1).contains(count) else { return }
+      group[json: \.count] = .integer(0)
+      if schedule.isPaused != (count == 0) { group.meta[GroupSchedule.key] = schedule.text(isPaused: count == 0) }
+    }
     if let error: String = ScheduleRules.errors(in: scaled, zones: zones, areSupported: true).first {
       throw JobRejection(error, status: 400)
     }
@@ -268,6 +274,8 @@ struct JobAdmitter: Sendable {
     if !recordsReleases {
       definition.tree["Release"] = nil
     } else if definition.releaseBlock != nil || stored?.specification.definition.releaseBlock != nil {
+      // The leader's own return to a stable version must not fail.
+      if submitter != nil { try ApplicationGuards.check(definition, replacing: stored?.definition, in: state) }
       definition.recordRelease(after: state.versions(of: definition.key).map(\.definition))
     }
     if let submitter { definition.author = submitter.author }

@@ -22,8 +22,12 @@ enum ScheduleRules {
   {
     guard areSupported else { return "not every server knows schedules; upgrade them" }
     guard job.typeName == "service" else { return "only a job of type \"service\" can have one; use a periodic block" }
-    guard group.count == 0 else { return "it runs only at those times, so its count must be 0" }
+    guard group.count == 0 else {
+      return "it runs only at those times, so its count must be 0; scaling to 0 pauses it, and to 1 resumes it"
+    }
     guard let schedule: GroupSchedule = group.schedule else { return "it must be \(GroupSchedule.form)" }
+    // A job whose zone has gone from the servers can still be paused and stopped.
+    guard !schedule.isPaused, !job.isStopped else { return nil }
     return PeriodicSchedule.error(inExpression: schedule.expression, zone: schedule.zone, zones: zones)
   }
 

@@ -44,7 +44,7 @@ struct PeriodicDispatcher {
   /// Schedules the first launch after the previous one.
   mutating func scheduleLaunch(of job: Job, _ core: ServerCore) {
     launches[job.key] = nil
-    for group in job.isStopped ? [] : job.schedules {
+    for group in job.isStopped ? [] : job.schedules where !group.isPaused {
       guard let schedule = PeriodicSchedule(group, zones: core.configuration.timeZones) else { continue }
       let start: WallTime = job.start(of: group, versions: core.replica.state.versions(of: job.key))
       scheduleLaunch(NextLaunch.Source(job: job.key, group: group.group, schedule: schedule), of: job, start, core)
@@ -106,6 +106,11 @@ struct PeriodicDispatcher {
     if isLate, isChecked {
       let children: [Job] = core.replica.state.children(of: next.job).filter { $0.scheduledGroup == group }
       if skip(key, given: .launch(children.compactMap(\.launchTime).filter { $0 <= now }.max()), core) { return .done }
+      // A time that came during a run was missed, which no record says after a release or an election.
+      let ends: [WallTime] = children.flatMap { core.replica.state.allocations(of: $0.key) }.filter(
+        \.clientStatus.hasEnded
+      ).map(\.endTime)
+      if group != nil, skip(key, given: .launch(ends.max()), core) { return .done }
     }
     let job: Job? = core.replica.state.job(next.job)
     if group != nil, let job, ScheduleRules.awaitsRelease(job, in: core.replica.state) {
