@@ -275,6 +275,25 @@ def servers_from_an_image_in_which_the_agent_has_run_form_a_cluster(site):
 
 
 @STEPS.add
+def a_server_from_the_image_of_a_running_member_joins_as_a_new_one(site):
+    alpha, beta, gamma = site.reset()
+    for machine in site.machines:
+        site.start(machine, site.secret)
+    alpha.await_cluster(site.machines)
+    alpha.run("nomad var put kept a=b")
+    for machine in beta, gamma:
+        site.stop(machine)
+    copy_disk(beta, gamma)
+    site.start(beta, None, "--secret-file cluster.secret")
+    eventually(lambda: beta.run("nomad var get kept"))
+    site.start(gamma, None, "--secret-file cluster.secret")
+    alpha.await_cluster(site.machines)
+    eventually(lambda: gamma.run("nomad var get kept"))
+    expect(len({key_of(machine) for machine in site.machines}), 3)
+    expect(len({each["ID"] for each in alpha.api("/v1/operator/raft/configuration")["Servers"]}), 3)
+
+
+@STEPS.add
 def copies_of_a_client_get_keys_of_their_own_unless_it_is_banned(site):
     server, original, copy = site.reset()
     give(server, site.secret)

@@ -20,10 +20,7 @@ extension ServerSecrets {
     guard given.isServer, let data = given.dataDirectory, !DataDirectory.isInUse(data) else { return }
     let secrets = try ServerSecrets(given)
     do {
-      if !SmallFile.exists(secrets.cloneMarkerFile.path), let original = try secrets.runningOriginal(given) {
-        try secrets.cloneMarkerFile.replace(Array("\(original)".utf8))
-      }
-      guard let original = try secrets.cloneMarkerFile.text() else { return }
+      guard let original = try secrets.markIfCloned(given) else { return }
       throw StartFailure(
         sentence: "\(secrets.directory) is a copy of the server at \(original), and would run the same jobs a second "
           + "time. Run `nomadd join` with a token to make this host a server of its own. If it is to replace the "
@@ -31,6 +28,14 @@ extension ServerSecrets {
     } catch {
       throw StartFailure(sentence: "\(error)")
     }
+  }
+
+  /// Returns the original's address if this server is a copy.
+  func markIfCloned(_ given: AgentConfiguration) throws -> String? {
+    if !SmallFile.exists(cloneMarkerFile.path), let original = try runningOriginal(given) {
+      try cloneMarkerFile.replace(Array("\(original)".utf8))
+    }
+    return try cloneMarkerFile.text()
   }
 
   /// A watch on this server's former address, in case this host is a clone and the original reappears there. Nil unless

@@ -30,6 +30,10 @@ extension SetUpDirectory {
     {
       server.isBlankCopy = try secrets.storedLog().log == .empty
     }
+    // The copy of a cluster's only server has no list of others to join, so the agent refuses it.
+    if secrets.hasFormed, given.dataDirectory.map(DataDirectory.isInUse) != true {
+      server.isMemberCopy = try secrets.markIfCloned(given) != nil && !SmallFile.exists(secrets.formerAddressFile.path)
+    }
     host.server = server
     return host
   }

@@ -140,6 +140,7 @@ struct SecretStart {
     host.server?.host = try setUp.configuration().hostSignature
     host.server?.guessesNetwork = guessesNetwork
     host.server?.isBlankCopy = found.server?.isBlankCopy == true
+    host.server?.isMemberCopy = found.server?.isMemberCopy == true
     if found.server?.isBlankCopy == true {
       printNote(
         "This server's files were made on another host, before any cluster. It takes an ID and a key of its own.")

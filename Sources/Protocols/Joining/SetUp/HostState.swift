@@ -30,6 +30,8 @@ public struct HostState: Sendable {
     public var host: String = "", guessesNetwork: Bool = false
     /// For a start with a secret: whether it has started on another host, and has neither a log nor a promise to keep.
     public var isBlankCopy: Bool = false
+    /// For a start with a secret: whether it is the copy of a server that runs, in a cluster of several.
+    public var isMemberCopy: Bool = false
 
     public init() {}
   }

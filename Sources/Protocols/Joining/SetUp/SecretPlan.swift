@@ -27,7 +27,9 @@ public enum SecretPlan {
     }
     guard host.trusted.allSatisfy(\.isFromSecret) else { return isTrusted ? .inPlace : .unused }
     guard let own = server.authority else { return .setUp }
-    if server.hasCommitted || server.origin?.hasFormed == true { return own.pin == pin ? .inPlace : .unused }
+    if server.hasCommitted || server.origin?.hasFormed == true {
+      return own.pin != pin ? .unused : server.isMemberCopy ? .setUp : .inPlace
+    }
     return own.pin == pin && isTrusted && host.certifiedRegion == host.region && !server.isBlankCopy ? .inPlace : .setUp
   }
 
@@ -54,7 +56,12 @@ public enum SecretPlan {
     steps.append(.checkSettings)
     // These go before the origin, after which a repeated start would not recognize the copy.
     if server.isBlankCopy { steps += [.removeKey, .forgetServerID] }
-    let key: PrivateKey? = kept == nil || server.isBlankCopy ? nil : host.serverKey
+    if server.isMemberCopy {
+      origin.hasFormed = true
+      let reason: String = "it is a copy of a server that is running"
+      steps += [.removeKey, .setNodeAside(because: reason), .setServerAside(because: reason)]
+    }
+    let key: PrivateKey? = kept == nil || server.isBlankCopy || server.isMemberCopy ? nil : host.serverKey
     return steps + [
       .saveOrigin(origin), .installServer(authority, key: key, managementSecret: try authority.managementSecret()),
     ]
