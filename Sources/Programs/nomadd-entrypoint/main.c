@@ -14,14 +14,15 @@
 #include <unistd.h>
 
 #define DIRECTORY "/dev/.nomadd/"
+#define WRITABLE "/dev/.nomadd-"
 #define EXEC_NAME "/dev/.nomadd-enter"
 #define WORK_DIRECTORY_VARIABLE "NOMADD_WORK_DIR"
 
 /// Sends the container engine's descriptor for `stream` to the supervisor, which copies the output to the engine too.
 /// If no supervisor listens, only the engine's log lacks the output.
-static void send_descriptor(int stream, const char *pipe_path) {
+static void send_descriptor(int stream) {
   struct sockaddr_un address = {.sun_family = AF_UNIX};
-  snprintf(address.sun_path, sizeof address.sun_path, "%s.sock", pipe_path);
+  snprintf(address.sun_path, sizeof address.sun_path, DIRECTORY "%s.sock", stream == STDOUT_FILENO ? "stdout" : "stderr");
   _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof stream)] = {0};
   struct msghdr message = {
       .msg_name = &address,
@@ -47,7 +48,7 @@ static int redirect(int stream, const char *pipe_path) {
   if (open(pipe_path, O_WRONLY | O_NONBLOCK | O_CLOEXEC) < 0 && errno == ENXIO) return 0;
   int pipe = open(pipe_path, O_RDWR | O_CLOEXEC);
   if (pipe < 0) return errno;
-  send_descriptor(stream, pipe_path);
+  send_descriptor(stream);
   return dup2(pipe, stream) < 0 ? errno : 0;
 }
 
@@ -104,13 +105,13 @@ static int run_in_work_directory(char **words) {
 int main(int count, char **words) {
   if (count > 1 && strcmp(words[0], EXEC_NAME) == 0) return run_in_work_directory(words + 1);
   // The agent waits for one line in this file: the reason why the program cannot start, or an empty line.
-  int status = count < 2 ? -1 : open(DIRECTORY "status", O_WRONLY | O_CLOEXEC);
+  int status = count < 2 ? -1 : open(WRITABLE "status", O_WRONLY | O_CLOEXEC);
   if (status < 0) {
     fputs("nomadd-entrypoint works only in a container that nomadd has started\n", stderr);
     return 2;
   }
-  int error = redirect(STDOUT_FILENO, DIRECTORY "stdout");
-  if (!error) error = redirect(STDERR_FILENO, DIRECTORY "stderr");
+  int error = redirect(STDOUT_FILENO, WRITABLE "stdout");
+  if (!error) error = redirect(STDERR_FILENO, WRITABLE "stderr");
   if (error) {
     dprintf(status, "cannot open its output: %s; set direct_output = false in plugin \"docker\"\n", strerror(error));
     return 126;

@@ -48,10 +48,12 @@ final class DirectOutput {
     }
     try makeFiles(program: program)
     // The pipes have writable mounts of their own, because some images change the owner of /dev/stdout.
-    let mounts = (["", "/status"] + Self.streams.map { "/" + $0 }).map { name -> JSONValue in
+    // They lie beside the directory, because newer engines copy no file from a container with a mount in a read-only
+    // one.
+    let mounts = (["", "status"] + Self.streams).map { name -> JSONValue in
       [
-        "ReadOnly": .bool(name.isEmpty), "Source": .string(directory + name), "Target": .string(Self.target + name),
-        "Type": "bind",
+        "ReadOnly": .bool(name.isEmpty), "Source": .string(name.isEmpty ? directory : "\(directory)/\(name)"),
+        "Target": .string(name.isEmpty ? Self.target : "\(Self.target)-\(name)"), "Type": "bind",
       ]
     }
     host["Mounts"] = .array((host["Mounts"]?.array ?? []) + mounts)
