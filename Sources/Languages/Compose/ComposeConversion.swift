@@ -170,6 +170,8 @@ public struct ComposeConversion {
   public let inactiveServices: [String]
   /// The images that must not come from a registry.
   public let localImages: [String]
+  /// See `ComposeRunning.proxyRules`.
+  public let proxyRules: [String: String]
 
   /// Merges `paths` as `docker compose -f` does; a folder stands for the files that Compose would find in it.
   /// `name` replaces the project's name. `hosts`, each `[SERVICE[:PORT]=]NAME`, replace the host names in the files.

@@ -53,6 +53,8 @@ public struct ComposeRunning {
   public var hosts: [String] = []
   /// By host name, where its requests go.
   public var routes: [String: (service: String, port: Int)] = [:]
+  /// By source, the lines of a mounted configuration that say what a web server does. They stand in for a missing file.
+  public var proxyRules: [String: String] = [:]
   /// A planted bug; see `PlantedBugs`.
   public var followsOrderOfFile = false
 

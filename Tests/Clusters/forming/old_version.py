@@ -12,6 +12,9 @@ import pytest
 
 from data.volume_data.hosts import Site, fill, listing
 from harness import expect, expect_in, host, marks, sandbox, wait
+from harness.images import Image, start_docker
+from jobs.compose.faithful import Folder
+from jobs.compose.keeping import BUILT, DOCKERFILE, write
 
 POLICY = 'namespace "default" { variables { path "*" { capabilities = ["read", "write"] } } }'
 NAMED = """job "of-%s" {
@@ -101,10 +104,10 @@ def test_upgrade_from_an_old_version(options):
         cluster.check()
         add_name(machine.name)
 
-    def write(number):
+    def store(number):
         return machines[number % len(machines)].attempt(f"{nomad} var put -force load/{number} a=b")[0] == 0
 
-    with repeating(write) as (writes,):
+    with repeating(store) as (writes,):
         # A client does not answer while its own agent restarts.
         with repeating(lambda _: resolves(client, "of-old")) as (answers,):
             for machine in cluster.servers:
@@ -142,3 +145,44 @@ def test_old_data_and_backups_open(options):
     site.operator.ask("nomad volume restore -name copy -node two db")
     expect(listing(site.directory("copy")), content)
     site.back_up("db")
+
+
+@marks.docker
+@marks.manual
+def test_an_application_keeps_every_kind_of_place(options):
+    if not options.old_bin:
+        pytest.skip("name the directory of the old programs with --old-bin")
+    host.prepare(options.bin, options.old_bin)
+    machine = host.Host("host")
+    start_docker([machine], [Image("busybox:1")])
+    (machine.config / "cpu.hcl").write_text("client { cpu_total_compute = 4000 }\n")
+    machine.run("nomadd init --client")
+    machine.await_cluster([machine], [machine])
+    mounts = [".:/app", "/app/node_modules", "/unnamed", "/tmp", "named:/named", "./notes.txt:/notes.txt",
+              "./site:/site", "./html:/usr/share/nginx/html", "./data:/data", "./app.db:/app.db", "./conf:/conf:ro"]
+    app = Folder(machine, "all", f"  web: {{{BUILT}, volumes: {mounts}}}", "volumes: {named: {}}", files={
+        "Dockerfile": DOCKERFILE + "VOLUME /store /var/cache/store\n", "code": "sleep 999", "notes.txt": "first-",
+        "site/a": "1", "html/a": "1", "conf/a": "1", "app.db": ""})
+    app.run("mkdir data; nomad deploy")
+    places = ["/app/media/a", "/app/vendor/a", "/app/node_modules/a", "/unnamed/a", "/tmp/a", "/named/a", "/site/new",
+              "/usr/share/nginx/html/new", "/data/a", "/app.db", "/store/a", "/var/cache/store/a", "/notes.txt"]
+    for place in places:
+        write(app, place, "old")
+    machine.run("apt install nomadd")
+    expect_program(machine, "new")
+    machine.await_cluster([machine], [machine])
+    sources = ["/app/code", "/site/a", "/usr/share/nginx/html/a", "/conf/a"]
+    app.write({"code": "sleep 998", "site/a": "2", "html/a": "2", "conf/a": "2"})
+
+    def check(edition, places):
+        names = " ".join(sources + places)
+        found = app.run(f"nomad exec all web sh -c 'for each in {names}; do cat $each; echo; done'").splitlines()
+        expect(found, ["sleep 99" + edition[0], *edition[1:], *["old"] * (len(places) - 1), "first-old"])
+
+    app.run("nomad deploy </dev/null")
+    check("8222", places)
+    app.run("nomad rollback -yes all")
+    # The old release has no volume for these folders, whose files return with the next one.
+    check("9111", [each for each in places if not each.startswith(("/app/node_modules", "/tmp", "/var/cache"))])
+    app.run("nomad deploy </dev/null")
+    check("8222", places)

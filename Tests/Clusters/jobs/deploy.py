@@ -187,7 +187,7 @@ def a_revert_brings_back_the_build_and_its_secret(site):
 
 @STEPS.add
 def a_copy_has_its_own_data(site):
-    command = "PORT=8081 SECRET_KEY=other nomad deploy -name staging -host web:8000=staging.example.com"
+    command = "PORT=0.0.0.0:8081 SECRET_KEY=other nomad deploy -name staging -host web:8000=staging.example.com"
     expect_in(site.run("unset NOMAD_INVITATION; " + command, 2), "nomad ingress init")
     site.serves("two other store 2 two", 8081)
     expect_in(site.run("nomad deploy -name staging", 1), "had SECRET_KEY")
@@ -334,8 +334,22 @@ services: {web: {build: ., command: httpd -f, stop_signal: SIGKILL, restart: alw
         output = run("blog", f"rm -rf ../his; git clone -q . ../his; cd ../his; {slip}; nomad deploy", 1)
         expect_in(output, f"add -lose {loss}")
     run("blog", "sed -i s/live/wrong/ .env; nomad deploy; nomad job revert blog")
-    expect_in(run("his", "nomad deploy"), "conf/local is not here", "nothing has changed")
+    expect_in(run("his", "nomad deploy"), "nothing has changed")
     expect(run("his", "nomad job exec blog web sh -c 'echo $MODE; cat /conf/local'"), "live\nlive\n")
+
+
+@RARER.add
+def files_are_taken_from_a_container_that_the_engine_cannot_open(site):
+    """Recent engines copy nothing from a container with a mount inside a read-only one."""
+    site.run("""mkdir -p ../nested/conf; cp -a root ../nested; cd ../nested; echo 1 | tee conf/a conf/b >b
+        printf 'FROM scratch\\nCOPY root /\\nCOPY . /app\\n' >Dockerfile
+        echo 'name: nested' >compose.yaml
+        echo 'services: {web: {build: ., command: httpd -f, stop_signal: SIGKILL, restart: always,
+          volumes: ["./conf:/conf:ro", "./b:/conf/b:ro"]}}' >>compose.yaml
+        nomad deploy; nomad restart -yes nested; nomad exec nested web sh -c 'echo written >/app/new'
+        sed -i 's|volumes: .|&".:/app", |' compose.yaml; nomad deploy </dev/null""")
+    expect(site.run("nomad exec nested web cat /app/new"), "written\n")
+    site.run("nomad remove -yes -erase nested")
 
 
 @RARER.add

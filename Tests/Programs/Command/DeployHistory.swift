@@ -108,6 +108,8 @@ struct ModelFiles: LocalFiles {
     return names(in: path).map { _ in FilePack.Entry(.folder, mode: 0, size: 0, path: "") }
   }
 
+  func hasOtherOwner(_ folder: String) -> Bool { false }
+
   func names(in folder: String) -> [String]? {
     let below = files.keys.filter { $0.hasPrefix(folder + "/") }.map { $0.dropFirst(folder.count + 1) }
     return below.isEmpty ? nil : Array(Set(below.map { String($0.prefix { $0 != "/" }) }))

@@ -438,7 +438,8 @@ final class DockerTask: DriverTask {
       let hasFiles: Bool = !specification.keptPaths.isEmpty || !image.volumes.isEmpty || service.isRestart
       let former: KeptMounts.FormerContainer? = hasFiles ? try await kept.formerContainer() : nil
       let outcome: KeptMounts.Outcome = try await kept.provide(from: image, after: former, images.trees)
-      (keptMounts, ownFiles) = (outcome.mounts, ContainerFiles(of: former, for: specification, image: image.id, engine))
+      keptMounts = outcome.mounts
+      ownFiles = ContainerFiles(of: former, for: specification, image: image.id, engine, warn: warn)
       inheritedVolumes = (former?.imageVolumes ?? []).map(\.volume)
       for remark in outcome.remarks { warn(remark) }
       await ContainerLabel.provide(for: outcome.mounts, in: directory, images.runnerSettings, on: loop, warn: warn)

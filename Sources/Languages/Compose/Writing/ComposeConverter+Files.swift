@@ -90,7 +90,9 @@ extension ComposeConverter {
       try fence.admit(path, at: value.place)
     }
     // A web server's configuration says where it sends requests.
-    service.mountedTexts += (files(at: path) ?? []).map(\.text)
+    let texts = isMissing(path) ? [host.running?.proxyRules[source] ?? ""] : (files(at: path) ?? []).map(\.text)
+    service.mountedTexts += texts
+    proxyRules[source] = ComposeService.proxyRules(in: texts)
     service.sentMounts.append((source, target, isReadOnly, path))
     list(source, at: target, isReadOnly, label: nil, for: service)
   }

@@ -22,6 +22,8 @@ final class ComposeConverter {
   let secrets: ComposeSecrets
   /// See `ComposeConversion.secretFiles`.
   var secretFiles: Set<String> = []
+  /// See `ComposeRunning.proxyRules`.
+  var proxyRules: [String: String] = [:]
   /// By path, what `files(at:)` has found. Many services may mount the same.
   var mountedFiles: [String: [MountedFile]?] = [:]
   /// By the service that they lead to, the entries of all `links`.
@@ -130,7 +132,7 @@ final class ComposeConverter {
       hosts: hosts, builds: builds, routes: routes.distinct, notes: notes.lines,
       files: project.files, outsideFiles: fence.outsideFiles.sorted(), secretFiles: secretFiles.sorted(),
       inactiveServices: (project.root.peek("services")?.members ?? []).map(\.name).filter { !active.contains($0) },
-      localImages: unpulled.map(\.image))
+      localImages: unpulled.map(\.image), proxyRules: proxyRules)
   }
 
   private var composeVolumes: [String: String] {

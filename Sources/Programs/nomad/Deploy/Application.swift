@@ -207,7 +207,7 @@ struct Application {
     bundles = sender.sent.sorted { $0.key < $1.key }.flatMap { source, sent in sent.bundles.map { (source, $0) } }
     let claims = FileClaims(of: self, local: local, own: Set(untracked), after: former, workplace, running)
     (inputs.uncommitted.claims, lostFiles) = (claims.claims, claims.losses)
-    takeMounts(from: sender, running)
+    takeMounts(from: sender, running, usedVariables: Set(used.map(\.name)))
     blankedSecrets = (secrets.dropped + secrets.replaced).isEmpty ? [] : (blankedSecrets + claims.blanked).sorted()
     try secrets.makeRoom(among: running.versions)
     try edited.requireMereValues(conversion.wiring)
@@ -234,27 +234,30 @@ struct Application {
     (inputs.hosts, origin.hosts, mounts) = (conversion.hosts, conversion.hosts, conversion.mounts)
     origin.mounts = Set(mounts)
     sources = conversion.sources
-    inputs.composeVolumes = conversion.composeVolumes
+    (inputs.composeVolumes, inputs.proxyRules) = (conversion.composeVolumes, conversion.proxyRules)
   }
 
-  private mutating func takeMounts(from sender: MountSender, _ running: RunningApplication) {
+  private mutating func takeMounts(from sender: MountSender, _ running: RunningApplication, usedVariables: Set<String>)
+  {
     (self.sender, inputs.mountChoices) = (sender, sender.choices)
     for (source, sent) in sender.sent {
       inputs.uncommitted.claims[MountSender.claimKey(of: source)] = sent.claim
     }
     let found = MountLosses(application: self, running: running, sender: sender)
     lostFiles += found.foreignFiles
-    askOnce(about: found.unsentFiles)
+    askOnce(about: found.unsentFiles + found.servedFiles + found.unseenVariables(besides: usedVariables))
   }
 
-  /// Adds the losses for files that both the checkout and a service have changed.
-  mutating func findConflicts(with running: RunningApplication, _ client: APIClient) throws {
-    guard let sender else { return }
+  /// Adds the losses for files that both the checkout and a service have changed. Returns the paths of those that stay
+  /// out of the builds instead.
+  mutating func findConflicts(with running: RunningApplication, _ client: APIClient) throws -> [String] {
+    guard let sender else { return [] }
     let found = try MountLosses(application: self, running: running, sender: sender).conflicts { answer, folder in
       try WrittenPaths.list(folder, in: answer.instance, client) ?? []
     }
     mountLosses += found.replaced.filter { !mountLosses.contains($0) }
     askOnce(about: found.databases)
+    return found.local
   }
 
   /// Adds the losses that no earlier deploy has accepted. This one records them only if it goes on.

@@ -86,6 +86,17 @@ struct ApplicationImages {
     }
   }
 
+  /// Leaves this machine's versions of files that a service has written out of the builds that have not run yet.
+  mutating func withhold(written paths: [String], beside secrets: [String], _ call: Invocation) throws {
+    guard let first = paths.first, !unbuilt.isEmpty else { return }
+    for index in unbuilt.indices { try unbuilt[index].build.withhold(secrets + paths, call) }
+    let name = String(first.trimmingPrefix(LocalSystem.resolve(call.system.currentDirectory) + "/"))
+    let text =
+      (paths.count > 1 ? "and \(paths.count - 1) more stay" : "stays")
+      + " as the service has written; Git ignores yours"
+    if !changes.contains(.init("file", name, text)) { changes.append(.init("file", name, text)) }
+  }
+
   /// Runs the builds on this machine. That changes nothing in the cluster.
   mutating func build(versions: [JobView], _ call: Invocation) throws {
     var bases: Set<String> = []

@@ -62,6 +62,8 @@ struct ApplicationRecord {
     /// See `ComposeConversion.composeVolumes`.
     var composeVolumes: [String: String] = [:]
     var mountChoices: MountChoices = MountChoices()
+    /// See `ComposeRunning.proxyRules`.
+    var proxyRules: [String: String] = [:]
   }
 
   var inputs = Inputs()
@@ -144,6 +146,7 @@ struct ApplicationRecord {
       imageVolumes: map("declares:").mapValues(lines), notes: lines(items["notes"]), composeVolumes: map("compose:"))
     inputs.mountChoices = MountChoices(
       copied: Set(lines(items["copied"])), kept: Set(lines(items["kept"])), accepted: Set(lines(items["accepted"])))
+    inputs.proxyRules = map("proxy:")
     salt = items["salt", default: ""]
     recentInputs = [latest] + map("inputs:").values.map(parsed).sorted { $0.number > $1.number }
     volumes = lines(items["volumes"])
@@ -160,6 +163,7 @@ struct ApplicationRecord {
       "file:": [:], "image:": inputs.digests, "secret:": secretOrigins, "source:": sources,
       "owners:": secretOwners.mapValues { $0.sorted().joined(separator: "\n") }, "inputs:": [:],
       "declares:": inputs.imageVolumes.mapValues { $0.joined(separator: "\n") }, "compose:": inputs.composeVolumes,
+      "proxy:": inputs.proxyRules,
     ]
     var items = former.filter { item in item.key != "variables" && !maps.keys.contains { item.key.hasPrefix($0) } }
     items[Self.copyingItem] = nil

@@ -86,7 +86,8 @@ struct DeployCommand {
       let former: KeptData = exchange(&kept, with: wanted)
       if wanted != former, let reread = reading.reread { application = try reread(wanted) }
       (application.inputs.digests, application.inputs.imageVolumes) = (images.digests, images.volumes)
-      try application.findConflicts(with: running, client)
+      let local: [String] = try application.findConflicts(with: running, client)
+      try images.withhold(written: local, beside: application.secretFiles, checkout.invocation)
       printNotes(of: &application, except: &shownNotes, call)
       return wanted != former && reading.reread != nil
     }

@@ -128,6 +128,7 @@ struct RunningApplication {
     var result = ComposeRunning()
     result.services = current?.taskGroups.map(\.name) ?? []
     result.hosts = origin.hosts
+    result.proxyRules = record.inputs.proxyRules
     result.routes = current?.backends ?? [:]
     result.foreignVolumes = foreignVolumes.subtracting(record.volumes)
     result.followsOrderOfFile = has(.followsOrderOfFile)

@@ -336,7 +336,9 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   /// The node that has the previous allocation's data, or its public address. In a restart, a Compose service takes
   /// over the files of its former container.
   private func stickySlot(_ request: PlacementRequest, _ group: JobGroup) -> Int? {
-    if let former = request.previous ?? request.restarted?.value, group.releaseRules != nil, request.job.isRestart {
+    if let former = request.previous ?? request.restarted?.value, group.releaseRules != nil, request.job.isRestart,
+      former.job?.version != request.job.version
+    {
       return slot(of: former)
     }
     guard let previous = request.previous, group.disk.isSticky || group.disk.migrates || group.hasPublicPort else {

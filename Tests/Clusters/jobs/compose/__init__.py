@@ -44,7 +44,11 @@ def compare(host, options, name, port=8080, preparation=""):
     host.run("nomadd init --client")
     host.await_cluster([host], [host])
     run(preparation)
-    expect("hunter2" in run("nomad deploy") + run(f"nomad job inspect {name}"), False)
+    # Compose has left the database's folder behind.
+    consent = " -lose ./database/data" if name == "blog" else ""
+    if consent:
+        expect_in(run("nomad deploy </dev/null", 1), "-copy ./database/data")
+    expect("hunter2" in run("nomad deploy" + consent) + run(f"nomad job inspect {name}"), False)
     expect(answers(host, port), expected)
     return expected[0]
 

@@ -9,12 +9,29 @@ from .keeping import DOCKERFILE, change, start, web
 from .mounts import COMMIT
 
 STEPS = Steps()
+WRITER = """job "writer" {
+  update { min_healthy_time = "1s" }
+  group "web" {
+    volume "data" {
+      type   = "host"
+      source = "writer-data"
+    }
+    task "web" {
+      driver = "docker"
+      config {
+        image = "busybox:1"
+        args  = ["sleep", "999"]
+      }
+    }
+  }
+}
+"""
 
 
 @STEPS.add
 def no_way_starts_a_second_writer(host):
-    app = Folder(host, "writer", web(["data:/data"]), "volumes: {data: {}}")
-    app.run("nomad deploy")
+    app = Folder(host, "writer", "", files={"writer.nomad.hcl": WRITER})
+    app.run("nomad deploy writer.nomad.hcl")
     job = json.loads(app.run("nomad job inspect writer"))
     job["Job"]["TaskGroups"][0]["Count"] = 2
     app.write({"../two.json": json.dumps(job), "../scale.json": json.dumps({"Count": 2, "Target": {"Group": "web"}})})
@@ -48,7 +65,8 @@ def a_build_stays_in_its_application_and_gets_no_secret(host):
 
 @STEPS.add
 def a_port_is_open_only_for_its_protocol(host):
-    app = Folder(host, "game", web([], 'ports: ["27015:27015/udp", "25565:25565"]'))
+    app = Folder(host, "game", '  web: {image: "busybox:1", command: httpd -fp 25565, stop_signal: SIGKILL, '
+                 'ports: ["25565:25565", "27015:27015/udp"]}')
     app.run("nomad deploy")
     ports = app.run(f"docker port web-{app.instances('web')[0]['ID']}")
     expect({line.split()[0] for line in ports.splitlines()}, {"27015/udp", "25565/tcp"})

@@ -126,8 +126,9 @@ def both_sides_change_a_file(host):
 def sqlite(app, statements, closes=False):
     """Runs this host's SQLite in the files of the container. Unless it `closes`, it ends like a killed program."""
     pid = app.host.run(f"docker inspect -f '{{{{.State.Pid}}}}' $(docker ps -q -f name={running(app)})").strip()
-    app.write({"../sqlite.py": f"""import os, sqlite3
-os.chroot("/proc/{pid}/root")
+    app.write({"../sqlite.py": f"""import ctypes, os, sqlite3
+# From another mount namespace, SQLite could delete its mounted log.
+assert ctypes.CDLL(None).setns(os.open("/proc/{pid}/ns/mnt", os.O_RDONLY), 0) == 0
 db = sqlite3.connect("/app.db", isolation_level=None)
 print([db.execute(each).fetchall() for each in {statements!r}][-1], flush=True)
 {"db.close()" if closes else "os._exit(0)"}"""})

@@ -65,6 +65,33 @@ def ignored_data_is_asked_about_once(host):
 
 
 @STEPS.add
+def a_run_on_the_laptop_is_no_release(host):
+    app = Folder(host, "local", f'  web: {{{BUILT}, volumes: [".:/app"]}}', files={
+        "Dockerfile": DOCKERFILE, "code": "sleep 999", ".gitignore": "rows\n.env\n", "rows": "a", ".env": "KEY=real"})
+    expect_in(app.run(f"{COMMIT}; nomad deploy </dev/null", 1), "web would not find KEY in /app/.env")
+    change(app, "volumes:", "env_file: .env, volumes:")
+    app.run("git -c user.name=a -c user.email=a@example.com commit -qam b; nomad deploy </dev/null")
+    write(app, "/app/rows", "b")
+    app.run("git clone -q . ../local-clone; cd ../local-clone; nomad deploy </dev/null")
+    app.write({"rows": "laptop", "code": "sleep 998"})
+    expect_in(app.run("nomad deploy </dev/null"), "stays as the service has written")
+    app.holds("cat /app/code /app/rows", "sleep 998ab")
+    app.run("nomad rollback -yes local")
+    app.holds("cat /app/code /app/rows", "sleep 999ab")
+
+
+@STEPS.add
+def a_public_service_gets_private_files_only_after_a_question(host):
+    service = '  web: {image: "busybox:1", command: httpd -fh /www, stop_signal: SIGKILL, ports: ["8097:80"], %s}'
+    app = Folder(host, "site", service % 'volumes: [".:/www:ro"]', files={
+        ".gitignore": ".env\n*.sql\n", ".env": "KEY=hunter2", "public/index.html": "page", "public/dump.sql": "rows"})
+    expect_in(app.run(f"{COMMIT}; nomad deploy </dev/null", 1), "might show visitors /www/.env and other files")
+    change(app, '".:', '"./public:')
+    expect_in(app.run("nomad deploy </dev/null", 1), "might show visitors /www/dump.sql,")
+    app.run("rm public/dump.sql; nomad deploy </dev/null")
+
+
+@STEPS.add
 def a_web_server_sees_what_the_application_writes(host):
     app = Folder(host, "parts", f"""  app: {{{BUILT}, user: "82", volumes: [".:/app"]}}
 {web(["./public:/public:ro"])}""", files={"Dockerfile": DOCKERFILE, "code": "sleep 999", "public/page": "one"})
@@ -123,8 +150,9 @@ def test_only_what_was_written_ties_a_service_to_its_host(package):
     write(app, "/notes", "2", "writer")
 
     def home(service):
-        own, = [each for each in app.instances(service) if each["ClientStatus"] == "running"]
-        return next(each for each in clients if each.name == own["NodeName"]), own["NodeID"]
+        own = [each for each in app.instances(service) if each["ClientStatus"] == "running"]
+        expect(len(own), 1)
+        return next(each for each in clients if each.name == own[0]["NodeName"]), own[0]["NodeID"]
 
     def reported(node):
         return sorted(re.findall("=([a-z]+)", server.api(f"/v1/node/{node}")["Attributes"].get(

@@ -20,7 +20,7 @@ struct ContainerArchive: Sendable {
     self.path = path
     isMissing = found.failure != nil
     // The engine also answers "not found" for a container that is gone, or whose mounts it cannot set up.
-    if isMissing, try await engine.response("HEAD", address("/")).failure != nil {
+    if isMissing, try await !engine.canOpen(container: container) {
       throw KeptMounts.failure("\(path) cannot be read, because the engine cannot open the container")
     }
     // With the dot, the engine follows a link to a folder, and refuses a file.

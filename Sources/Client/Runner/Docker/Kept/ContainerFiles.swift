@@ -10,14 +10,19 @@ import Workload
 struct ContainerFiles {
   private let former: KeptMounts.FormerContainer
   private let engine: DockerEngine
+  private let warn: (String) -> Void
 
   /// Nil unless the task continues this container in a restart.
-  init?(of former: KeptMounts.FormerContainer?, for task: TaskSpecification, image: String, _ engine: DockerEngine) {
+  init?(
+    of former: KeptMounts.FormerContainer?, for task: TaskSpecification, image: String, _ engine: DockerEngine,
+    warn: @escaping (String) -> Void
+  ) {
     guard let former, task.service?.isRestart == true, former.predecessor.id != task.id.allocation,
       former.description["Image"]?.string?.trimmingPrefix("sha256:") == image.trimmingPrefix("sha256:")
     else { return nil }
     self.former = former
     self.engine = engine
+    self.warn = warn
   }
 
   /// Returns `made`, the answer to the container's creation, or else the failure. `folder` takes a temporary file.
@@ -27,7 +32,13 @@ struct ContainerFiles {
     guard made.failure == nil else { return made }
     let listed = try await engine.response("GET", "/containers/\(former.id)/changes")
     guard listed.failure == nil else { return listed }
-    for path in paths(among: listed.json?.array ?? []) {
+    let all: [String] = paths(among: listed.json?.array ?? [])
+    if let first = all.first, try await !engine.canOpen(container: former.id) {
+      warn(
+        "The engine cannot copy the former container's own files, such as \(first), so this one starts without them.")
+      return made
+    }
+    for path in all {
       let source = "/containers/\(former.id)/archive?path=\(path.percentEncoded())"
       // A running service may have deleted it since.
       if try await engine.response("HEAD", source).failure?.status == 404 { continue }

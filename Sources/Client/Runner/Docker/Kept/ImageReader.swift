@@ -11,7 +11,9 @@ struct ImageReader {
   let engine: DockerEngine
 
   /// Calls `body` with the container's name. The folders in `hidden` are empty there, which saves reading them.
-  func open<Value>(_ image: String, hiding hidden: [String] = [], _ body: (String) async throws -> Value) async throws
+  func open<Value>(
+    _ image: String, hiding hidden: [String] = [], mounts: [JSONValue] = [], _ body: (String) async throws -> Value
+  ) async throws
     -> Value
   {
     let name: String = ContainerRequest.name(id).percentEncoded()
@@ -24,7 +26,7 @@ struct ImageReader {
       "Labels": .object([ContainerRequest.label: .string("\(id.allocation)")]),
       "HostConfig": [
         "NetworkMode": "none", "Binds": [.string("\(allocations)/\(id.allocation)/alloc:/alloc:ro")],
-        "Mounts": .array(covers),
+        "Mounts": .array(covers + mounts),
       ],
     ]
     try await remove(name)
@@ -42,7 +44,34 @@ struct ImageReader {
     }
   }
 
+  /// Calls `body` with a container that has the files and the engine's volumes of a former one. That is a copy if the
+  /// engine cannot open the original.
+  func open<Value>(_ former: KeptMounts.FormerContainer, _ body: (String) async throws -> Value) async throws -> Value {
+    guard try await !engine.canOpen(container: former.id) else { return try await body(former.id) }
+    let made = try await engine.response("POST", "/commit?container=\(former.id)")
+    guard made.failure == nil, let image = made.json?["Id"]?.string else {
+      throw KeptMounts.failure("the former container cannot be read: \(made.failure?.text ?? "no image")")
+    }
+    let volumes: [JSONValue] = (former.description["Mounts"]?.array ?? []).filter { $0["Type"] == "volume" }.map {
+      [
+        "Type": "volume", "Source": $0["Name"] ?? "", "Target": $0["Destination"] ?? "",
+        "VolumeOptions": ["NoCopy": true],
+      ]
+    }
+    let result: Result<Value, any Error>
+    do { result = .success(try await open(image, mounts: volumes, body)) } catch { result = .failure(error) }
+    _ = try await engine.response("DELETE", "/images/\(image)?noprune=true")
+    return try result.get()
+  }
+
   private func remove(_ name: String) async throws {
     _ = try await callback { engine.remove(container: name, completion: $0).cancel }
+  }
+}
+
+extension DockerEngine {
+  /// Whether files can be copied from and to it. Newer engines fail if it has a mount inside a read-only one.
+  func canOpen(container: String) async throws -> Bool {
+    try await response("HEAD", "/containers/\(container)/archive?path=/").failure == nil
   }
 }

@@ -15,6 +15,8 @@ final class KeptWatch {
   /// The trees whose SQLite logs are watched, by their roots.
   private var logs: Set<String> = []
   private let changes: DirectoryChanges
+  /// A file's locks belong to the process, so one attempt that ends would take them from another.
+  private let emptying: SerialTasks
 
   private static let intervalMin: Interval = .seconds(3)
   private static let intervalWithData: Interval = .minutes(5)
@@ -24,6 +26,7 @@ final class KeptWatch {
   init(_ tasks: LoopTasks) {
     self.tasks = tasks
     changes = DirectoryChanges(on: tasks.loop)
+    emptying = SerialTasks(tasks)
   }
 
   /// The value of `KeptContent.attribute`.
@@ -57,16 +60,19 @@ final class KeptWatch {
   /// Does nothing unless the tree has a log beside it; see `SQLiteFiles.emptyFinishedLog`.
   func follow(logOf tree: SourceTree) {
     guard !logs.contains(tree.root), FileTree.status(tree.root + "-wal") != nil else { return }
-    let watch = changes.awaitClose(of: tree.root + "-wal") { [weak self] in
+    // SQLite still holds its lock when it closes the log.
+    let watch = changes.awaitClose(of: tree.root) { [weak self] in
       guard let self else { return }
       logs.remove(tree.root)
       follow(logOf: tree)
     }
     guard watch != nil else { return }
     logs.insert(tree.root)
-    tasks.start { [tasks] in
-      // A log that stays loses nothing, and is tried again when it is next closed.
-      try await tasks.loop.work(in: .bulk) { _ = try? SQLiteFiles.emptyFinishedLog(in: tree.open()) }
+    tasks.start { [tasks, emptying] in
+      try await emptying.run {
+        // A log that stays loses nothing, and is tried again when its database is next closed.
+        try await tasks.loop.work(in: .bulk) { _ = try? SQLiteFiles.emptyFinishedLog(in: tree.open()) }
+      }
     }
   }
 

@@ -245,11 +245,15 @@ final class SourceTrees {
     if own == nil, try await KeptMounts.changes(of: former.id, at: destination, engine).isEmpty { return }
     let inner: [String] = mounts.compactMap { $0["Destination"]?.string?.path(below: destination) }
     let skipped: [String] = inner.filter { !$0.isEmpty } + mount.hidden
-    let content: ContainerArchive = try await ContainerArchive(of: destination, in: former.id, engine)
-    try await read(former.description["Image"]?.string ?? "", for: mount) { image in
-      try await engine.loop.work(in: .bulk) {
-        try create(
-          { try image.unpack(at: $0, without: skipped) }, content: { try content.unpack(at: $0, without: skipped) })
+    try await reading(as: "former", for: mount) { reader in
+      try await reader.open(former) { container in
+        let content: ContainerArchive = try await ContainerArchive(of: destination, in: container, engine)
+        try await read(former.description["Image"]?.string ?? "", for: mount) { image in
+          try await engine.loop.work(in: .bulk) {
+            try create(
+              { try image.unpack(at: $0, without: skipped) }, content: { try content.unpack(at: $0, without: skipped) })
+          }
+        }
       }
     }
   }
@@ -257,15 +261,23 @@ final class SourceTrees {
   private func read<Value>(_ image: String, for mount: TreeMount, _ body: (ContainerArchive) async throws -> Value)
     async throws -> Value
   {
+    let hidden: [String] = mount.hidden.map { "\(mount.place.destination)/\($0)" }
+    return try await reading(as: "tree", for: mount) { reader in
+      try await reader.open(image, hiding: hidden) {
+        try await body(ContainerArchive(of: mount.place.destination, in: $0, engine))
+      }
+    }
+  }
+
+  private func reading<Value>(as role: String, for mount: TreeMount, _ body: (ImageReader) async throws -> Value)
+    async throws -> Value
+  {
     // The work on two volumes of one task may overlap.
-    let suffix: String = ".tree-\(String(FNV.hash64(mount.place.directory.utf8) >> 32, radix: 16))"
+    let suffix: String = ".\(role)-\(String(FNV.hash64(mount.place.directory.utf8) >> 32, radix: 16))"
     let id: TaskID = TaskID(allocation: mount.task.allocation, task: mount.task.task + suffix)
     collector.readers.insert(ContainerRequest.name(id))
     defer { collector.readers.remove(ContainerRequest.name(id)) }
-    let hidden: [String] = mount.hidden.map { "\(mount.place.destination)/\($0)" }
-    return try await ImageReader(id: id, allocations: allocations, engine: engine).open(image, hiding: hidden) {
-      try await body(ContainerArchive(of: mount.place.destination, in: $0, engine))
-    }
+    return try await body(ImageReader(id: id, allocations: allocations, engine: engine))
   }
 }
 

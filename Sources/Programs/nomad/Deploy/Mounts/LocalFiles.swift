@@ -7,6 +7,8 @@ import HTTP
 protocol LocalFiles: Sendable {
   /// Follows no link. Nil for what is missing, and for a socket or a device. The entry has no path.
   func examine(_ path: String) -> FilePack.Entry?
+  /// Whether a folder has another owner than the one above it, as after a container has made it.
+  func hasOtherOwner(_ folder: String) -> Bool
   /// Nil if the folder cannot be read.
   func names(in folder: String) -> [String]?
   /// A part of a file, or of a link's target. It is short if the file is, or cannot be read.
@@ -37,6 +39,11 @@ struct FilesOnDisk: LocalFiles {
     case S_IFDIR: return FilePack.Entry(.folder, mode: 0, size: 0, path: "")
     default: return nil
     }
+  }
+
+  func hasOtherOwner(_ folder: String) -> Bool {
+    var (own, outer) = (stat(), stat())
+    return unsafe stat(folder, &own) == 0 && stat(folder + "/..", &outer) == 0 && own.st_uid != outer.st_uid
   }
 
   func names(in folder: String) -> [String]? {

@@ -12,6 +12,8 @@ struct MountListing {
   private(set) var committed: [File] = []
   /// Only this checkout has these.
   private(set) var uncommitted: [File] = []
+  /// The names of the files with content among those that Git ignores.
+  private(set) var ignored: [String] = []
   /// The folders that have been left out because they may hold this machine's own data, from the mounted path.
   private(set) var dataFolders: [String] = []
 
@@ -63,6 +65,7 @@ struct MountListing {
         return
       }
       guard !disk.isClusterSecret(entry, at: path) else { return }
+      if !isCommitted, known?[name] == nil, entry.size > 0 { ignored.append(name) }
       // The other bits depend on each clone's umask. An empty file is there to be written, by whichever user.
       let isOpen = entry.mode & 0o002 != 0 || entry.size == 0
       if entry.kind == .file { entry.mode = (entry.mode & 0o100 == 0 ? 0o644 : 0o755) | (isOpen ? 0o022 : 0) }
@@ -74,6 +77,10 @@ struct MountListing {
     }
     // What a service may write to, or what lies outside the project, may be data of a run on this machine.
     let mayBeData = !takesData && (mount.isWritable || mount.source.first != ".")
+    // Outside Git, only its owner tells a folder of data from the project's own.
+    if mayBeData, known == nil, !names.isEmpty, mount.source + name != "./.", disk.hasOtherOwner(path) {
+      return dataFolders.append(name)
+    }
     let isOwn = isCommitted || sourceFolders.contains(name) || known?[name + "/"] != nil
     let isData = mayBeData && !isOwn
     if names.isEmpty, !name.isEmpty, !isData {

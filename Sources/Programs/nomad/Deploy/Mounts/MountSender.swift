@@ -18,6 +18,8 @@ final class MountSender: ComposeSender {
     var bundles: [FileBundle] = []
     /// The paths of their files, as `FilePack.Entry` has them.
     var names: Set<String> = []
+    /// See `MountListing.ignored`.
+    var ignored: [String] = []
     /// See `PrivateInputs.claims`.
     var claim: PrivateInputs.Claim?
     /// Whether that replaces what another checkout has brought.
@@ -101,6 +103,7 @@ final class MountSender: ComposeSender {
       result.references.append(bundle.saved.image.reference.text)
       return bundle.saved.image.reference.digest
     }
+    result.ignored = listing.ignored
     let isForeign = oldClaim?.owners.contains(workplace.claimant) == false
     if listing.uncommitted.isEmpty {
       if isForeign { result.references = former.filter { $0.contains(":uncommitted@") } } else { result.claim = nil }

@@ -45,7 +45,7 @@ enum UnwrittenVolumes {
     }
     var (volumes, instances) = ([volume], [Allocation]())
     func uses(_ instance: Allocation, _ other: HostVolume) -> Bool {
-      !instance.requests(forVolume: other.config.name).isEmpty
+      instance.group?.volumes.values.contains { $0.source == other.config.name } == true
     }
     while let index = rest.firstIndex(where: { instance in volumes.contains { uses(instance, $0) } }) {
       let instance = rest.remove(at: index)
