@@ -24,7 +24,8 @@ def any_file_arrives_and_only_once(host):
     app = Folder(host, "any", web(["./content:/www:ro", "./content:/copy:ro", "./database.js:/database.js"]), files={
         "database.js": "one", **{f"content/{number % 7}/{number}": os.urandom(2000).hex() for number in range(600)}})
     app.run("""head -c 9000000 /dev/urandom >content/film; ln -s ../film content/1/link; mkdir content/empty
-        printf '#!/bin/sh\\necho ran' >content/run; chmod +x content/run; nomadd secret >content/cluster.secret""")
+        printf '#!/bin/sh\\necho ran' >content/run; chmod +x content/run database.js
+        nomadd secret >content/cluster.secret""")
     assert sent(app.run("nomad deploy")) > 9e6
     expected = app.run(f"cd content; rm cluster.secret; LC_ALL=C; export LC_ALL; {LISTING}")
     expect(app.run(f"nomad exec any web sh -c 'cd /www; {LISTING}'"), expected)

@@ -89,7 +89,8 @@ final class MountSender: ComposeSender {
     let oldClaim = running.privateInputs.claims[Self.claimKey(of: mount.source)]
     var result = Sent(path: workplace.host.resolve(mount.path), claim: oldClaim)
     // Docker leaves an empty folder in the place of a missing source.
-    let isLacking = disk.examine(result.path) == nil || disk.names(in: result.path)?.isEmpty == true
+    let kind = disk.examine(result.path)?.kind
+    let isLacking = kind == nil || (kind == .folder && disk.names(in: result.path)?.isEmpty == true)
     if !former.isEmpty, isLacking || choices.kept.contains(mount.source) {
       result.references = former
       return result
@@ -117,7 +118,7 @@ final class MountSender: ComposeSender {
       }
     }
     var committed = listing.committed
-    if disk.examine(result.path)?.kind == .folder {
+    if kind == .folder {
       // The engine cannot make a mount's point in a read-only folder.
       committed += (mount.mountPoints.merging(["": true]) { $1 }).filter { point in
         point.key.isEmpty || disk.examine(result.path + point.key) == nil || mount.covered.contains(point.key)
