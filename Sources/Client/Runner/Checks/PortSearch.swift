@@ -62,7 +62,8 @@ final class PortSearch {
         let inner = usages[position].processes.first { namespace(of: "\($0.id)") != namespace(of: "self") }
         answers.append(inner.flatMap { look(at: "\($0.id)") } ?? ReadinessFinding(ports: []))
       case .inGroup(_, let first):
-        let process = first ?? usages[position].processes.first?.id
+        // Process IDs wrap around, so the lowest may be that of a check, which is gone when it is looked at.
+        let process = first ?? usages[position].processes.min { $0.start < $1.start }?.id
         answers.append(process.flatMap { look(at: "\($0)") } ?? ReadinessFinding())
       }
     }
