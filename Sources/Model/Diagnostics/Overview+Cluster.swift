@@ -150,7 +150,11 @@ extension Overview {
       case .unreachable:
         diagnostic = Diagnostic(.unreachable, .error, Self.subject, "No server answers this agent.")
         diagnostic.cause = sentences(cause.asSentence, "Its tasks keep running.")
-        diagnostic.remedy = "Start the servers, or check the network between them and this host."
+        // Without a server, no token can be checked that may see the cause.
+        diagnostic.remedy =
+          cause.isEmpty
+          ? "This agent's log says whether the servers are down, out of reach, or turn it away."
+          : "Start the servers, or check the network between them and this host."
         return diagnostic
       case .ready:
         guard let worst = problemsUnderLeader.first else { return nil }
