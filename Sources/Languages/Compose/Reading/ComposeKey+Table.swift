@@ -78,7 +78,8 @@ extension ComposeKey {
 
   private static let service = below(
     "services.*.",
-    rows("image container_name hostname user working_dir init tty stdin_open read_only scale x-host expose links"),
+    rows("image", remark: "A build is named APPLICATION-SERVICE:1 instead."),
+    rows("container_name hostname user working_dir init tty stdin_open read_only scale x-host expose links"),
     rows("x-schedule"),
     rows("extra_hosts group_add stop_signal build deploy"),
     rows("profiles extends extends.service extends.file", secrecy: .local),
@@ -115,7 +116,7 @@ extension ComposeKey {
     rows("healthcheck healthcheck.disable healthcheck.interval healthcheck.timeout healthcheck.start_period"),
     rows("healthcheck.start_interval", .moot),
     rows("healthcheck.retries", remark: "So many failures in a row withdraw an instance. It is not restarted."),
-    rows("ports", remark: "That of a database, cache, broker or console is published only with 0.0.0.0."),
+    rows("ports", remark: "Beside a host name, or of a database, cache, broker or console: public only with 0.0.0.0."),
     rows("ports.target ports.published ports.host_ip"),
     rows("ports.protocol ports.(option)", .refused("Only TCP and UDP are published."), ["tcp udp": .honoured]),
     rows("ports.name ports.mode ports.app_protocol", .moot),
