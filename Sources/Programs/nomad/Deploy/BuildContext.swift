@@ -40,13 +40,18 @@ struct BuildContext {
       + all.filter { FilesOnDisk().isClusterSecret(at: folder + "/" + $0) }
     let secrets = secretFiles.filter(fileExists).map(LocalSystem.resolve).compactMap(inside) + personal
     withheld = Set(secrets).sorted().filter { path in
-      !lists.contains { $0.asks(for: path) } && !Self.isIgnored(path, in: folder, by: lists)
+      !asks(for: folder + "/" + path) && !Self.isIgnored(path, in: folder, by: lists)
     }
   }
 
   /// Whether the engine gets the file with this absolute path.
   func sends(_ file: String) -> Bool {
     Self.path(file, in: folder).map { !withheld.contains($0) && !Self.isIgnored($0, in: folder, by: lists) } ?? false
+  }
+
+  /// Whether `.dockerignore` names the file with this absolute path as an exception, so that it cannot be withheld.
+  func asks(for file: String) -> Bool {
+    Self.path(file, in: folder).map { path in lists.contains { $0.asks(for: path) } } ?? false
   }
 
   /// Nil unless the absolute path lies below the folder.

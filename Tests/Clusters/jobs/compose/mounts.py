@@ -82,6 +82,22 @@ def a_run_on_the_laptop_is_no_release(host):
 
 
 @STEPS.add
+def a_file_that_is_meant_for_the_build_is_a_conflict(host):
+    app = Folder(host, "meant", f'  web: {{{BUILT}, volumes: [".:/app"]}}', files={
+        "Dockerfile": DOCKERFILE, "code": "sleep 999", ".gitignore": "made\n", ".dockerignore": "!made\n", "made": "a",
+        "theme/style": "a"})
+    app.run(f"(cd theme; {COMMIT}); {COMMIT}; nomad deploy </dev/null")
+    write(app, "/app/made", "b")
+    write(app, "/app/theme/style", "b")
+    app.write({"made": "new", "theme/style": "new"})
+    asked = re.findall("[(]-lose (.*)[)]", app.run("nomad deploy </dev/null", 1))
+    expect(asked, ["web:/app/made", "web:/app/theme/style"])
+    app.holds("cat /app/made /app/theme/style", "abab")
+    app.run("nomad deploy -lose web:/app/made -lose web:/app/theme/style")
+    app.holds("cat /app/made /app/theme/style", "newnew")
+
+
+@STEPS.add
 def a_public_service_gets_private_files_only_after_a_question(host):
     service = '  web: {image: "busybox:1", command: httpd -fh /www, stop_signal: SIGKILL, ports: ["8097:80"], %s}'
     app = Folder(host, "site", service % 'volumes: [".:/www:ro"]', files={

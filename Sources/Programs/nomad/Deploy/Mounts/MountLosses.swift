@@ -84,12 +84,12 @@ struct MountLosses {
   func conflicts(list: (WrittenPaths.Answer, String) throws -> [WrittenPaths.File]) throws
     -> (replaced: [DeployLoss], databases: [DeployLoss], local: [String])
   {
-    var (replaced, databases): ([DeployLoss], [DeployLoss]) = ([], [])
-    var (seen, local): (Set<String>, [String]) = ([], [])
+    var replaced: [DeployLoss] = []
+    var databases: [DeployLoss] = []
+    var local: [String] = []
+    var seen: Set<String> = []
     for answer in running.written.answers {
-      guard let (root, isSent) = try source(of: answer) else { continue }
-      let isBundle = sender.sent.values.contains { $0.path == root }
-      let known = isBundle || answer.files.isEmpty ? nil : try sender.workplace.listed(root)
+      guard let (root, isSent, build) = try source(of: answer) else { continue }
       var files = answer.files
       while let file = files.popLast() {
         let suffix = String(file.path.dropFirst(answer.target.count))
@@ -101,13 +101,14 @@ struct MountLosses {
           hash != file.sourceHash, hash != file.ownHash, seen.insert(root + suffix).inserted
         else { continue }
         let name = "\(answer.service):\(file.path)"
-        if let known, known[suffix] == nil {
+        // Git is asked about the file itself, because the list of a folder lacks the files of its submodules too.
+        if build?.asks(for: root + suffix) == false, try sender.workplace.listed(root + suffix)?.isEmpty == true {
           local.append(root + suffix)
         } else if file.isDatabase {
           let text = "\(answer.service) has written to the database \(file.path), so this checkout's copy stays unused"
           databases.append(DeployLoss(name: name, text: text))
         } else {
-          let remedy = isBundle ? "unless you add -keep \(name)" : "unless .dockerignore lists it"
+          let remedy = build == nil ? "unless you add -keep \(name)" : "unless .dockerignore lists it"
           let text = "\(answer.service) has changed \(file.path), which this checkout's file would replace, \(remedy)"
           replaced.append(DeployLoss(name: name, text: text))
         }
@@ -116,11 +117,14 @@ struct MountLosses {
     return (replaced.sorted { $0.name < $1.name }, databases.sorted { $0.name < $1.name }, local.sorted())
   }
 
-  /// The path on this machine from which the release fills a mount, and which of the files in there it takes.
-  private func source(of answer: WrittenPaths.Answer) throws -> (root: String, isSent: (String) -> Bool)? {
+  /// The path on this machine from which the release fills a mount, which of the files in there it takes, and the build
+  /// that carries them. Without a build, they travel as a bundle.
+  private func source(of answer: WrittenPaths.Answer) throws
+    -> (root: String, isSent: (String) -> Bool, build: BuildContext?)?
+  {
     let mount = application.mounts.first { $0.service == answer.service && $0.target == answer.target }
     if let mount, let sent = sender.sent[mount.source] {
-      return (sent.path, { sent.names.contains(FilePack.escaped(Array($0.utf8))) })
+      return (sent.path, { sent.names.contains(FilePack.escaped(Array($0.utf8))) }, nil)
     }
     let group = application.job.taskGroups.first { $0.name == answer.service }
     let label = KeptPath.all(in: group?.service?.json["Meta"]?[KeptPath.metaKey]?.string)
@@ -130,7 +134,7 @@ struct MountLosses {
     else { return nil }
     let root = host.resolve(host.path(ofKey: String(source.trimmingPrefix("sources:"))).normalizedPath)
     let context = try BuildContext(host.path(ofKey: folder), dockerfile: nil, secretFiles: application.secretFiles)
-    return (root, { context.sends(root + $0) })
+    return (root, { context.sends(root + $0) }, context)
   }
 
   private static func shown(_ source: String) -> String { source == "./." ? "." : source }
