@@ -18,7 +18,10 @@ package enum FilePack {
     package var path: String
 
     package init(_ kind: Kind, mode: UInt32, size: Int, path: String) {
-      (self.kind, self.mode, self.size, self.path) = (kind, mode, size, path)
+      self.kind = kind
+      self.mode = mode
+      self.size = size
+      self.path = path
     }
 
     /// Nil for a line that is no entry.

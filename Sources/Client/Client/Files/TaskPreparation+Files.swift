@@ -104,7 +104,8 @@ extension TaskPreparation {
       if let files = task.mountedFiles.first(where: { $0.path == kept.path }) {
         place.source = .bundles(files.references(in: allocation.jobKey.namespace))
       } else if let mount = task.templateMounts.first(where: { $0.target == kept.path }) {
-        (place.source, place.isReadOnly) = (.templates(mount.place), mount.isReadOnly)
+        place.source = .templates(mount.place)
+        place.isReadOnly = mount.isReadOnly
       }
       return place
     }

@@ -61,7 +61,8 @@ extension ServiceInstance {
     let hasMounts = !task.keptPaths.isEmpty || !task.mountedFiles.isEmpty
     guard machine.group.releaseRules != nil || hasMounts, task.lifecycle == nil else { return nil }
     self.init(job: machine.job.key, group: machine.group.name, index: machine.allocation.index ?? 0)
-    (isRollback, isRestart) = (machine.job.isRollback, machine.job.isRestart)
+    isRollback = machine.job.isRollback
+    isRestart = machine.job.isRestart
     predecessors = earlier.map { other in
       var predecessor = Predecessor(id: other.id)
       guard let former = other.group?.tasks.first(where: { $0.name == task.name }) else { return predecessor }

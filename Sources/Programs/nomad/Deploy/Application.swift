@@ -234,12 +234,14 @@ struct Application {
     (inputs.hosts, origin.hosts, mounts) = (conversion.hosts, conversion.hosts, conversion.mounts)
     origin.mounts = Set(mounts)
     sources = conversion.sources
-    (inputs.composeVolumes, inputs.proxyRules) = (conversion.composeVolumes, conversion.proxyRules)
+    inputs.composeVolumes = conversion.composeVolumes
+    inputs.proxyRules = conversion.proxyRules
   }
 
   private mutating func takeMounts(from sender: MountSender, _ running: RunningApplication, usedVariables: Set<String>)
   {
-    (self.sender, inputs.mountChoices) = (sender, sender.choices)
+    self.sender = sender
+    inputs.mountChoices = sender.choices
     for (source, sent) in sender.sent {
       inputs.uncommitted.claims[MountSender.claimKey(of: source)] = sent.claim
     }

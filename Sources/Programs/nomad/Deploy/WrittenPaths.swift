@@ -16,9 +16,12 @@ struct WrittenPaths {
 
     init(_ json: JSONValue) {
       let facts = json.text("ContentType").split(separator: " ").map(String.init)
-      (path, isFolder) = (json.text("Name"), json.flag("IsDir"))
-      (isData, isDatabase) = (facts.first != KeptContent.transient.rawValue, facts.first == "database")
-      (sourceHash, ownHash) = facts.count == 3 ? (facts[1], facts[2]) : (nil, nil)
+      path = json.text("Name")
+      isFolder = json.flag("IsDir")
+      isData = facts.first != KeptContent.transient.rawValue
+      isDatabase = facts.first == "database"
+      sourceHash = facts.count == 3 ? facts[1] : nil
+      ownHash = facts.count == 3 ? facts[2] : nil
     }
   }
 

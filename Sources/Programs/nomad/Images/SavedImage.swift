@@ -49,10 +49,13 @@ struct SavedImage {
 
   /// `blobs` has the configuration and the layers, each with its digest and without compression.
   init(name: String, architecture: String, blobs: [(digest: String, content: Spool)]) {
-    (image.name, image.architecture) = (name, architecture)
+    image.name = name
+    image.architecture = architecture
     for (digest, content) in blobs {
       var blob = ImageBlob()
-      (blob.digest, blob.size, contents[digest]) = (digest, content.count, content)
+      blob.digest = digest
+      blob.size = content.count
+      contents[digest] = content
       image.blobs.append(blob)
     }
   }

@@ -13,9 +13,7 @@ struct ImageReader {
   /// Calls `body` with the container's name. The folders in `hidden` are empty there, which saves reading them.
   func open<Value>(
     _ image: String, hiding hidden: [String] = [], mounts: [JSONValue] = [], _ body: (String) async throws -> Value
-  ) async throws
-    -> Value
-  {
+  ) async throws -> Value {
     let name: String = ContainerRequest.name(id).percentEncoded()
     let covers: [JSONValue] = hidden.map {
       ["Type": "volume", "Target": .string($0), "VolumeOptions": ["NoCopy": true]]

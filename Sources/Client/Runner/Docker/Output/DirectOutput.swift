@@ -48,8 +48,7 @@ final class DirectOutput {
     }
     try makeFiles(program: program)
     // The pipes have writable mounts of their own, because some images change the owner of /dev/stdout.
-    // They lie beside the directory, because newer engines copy no file from a container with a mount in a read-only
-    // one.
+    // They lie beside the read-only directory, because a mount inside it keeps newer engines from copying files.
     let mounts = (["", "status"] + Self.streams).map { name -> JSONValue in
       [
         "ReadOnly": .bool(name.isEmpty), "Source": .string(name.isEmpty ? directory : "\(directory)/\(name)"),

@@ -44,11 +44,13 @@ extension SourceTree {
         var item = TreeItem(kind: .folder, access: status.map(TreeItem.Access.init) ?? TreeItem.Access())
         if depth == names.count {
           let wasEmpty = digest == Digest.sha256.of([])
-          (item.kind, item.hash) = (.file, wasEmpty ? empty : FilePack.hash(ofDigests: digest))
+          item.kind = .file
+          item.hash = wasEmpty ? empty : FilePack.hash(ofDigests: digest)
           item.size = status?.st_size ?? 0
         }
         manifest[path, own] = [item]
-        (folder, path) = (try folder?.folder(name), "\(path)/\(own)")
+        folder = try folder?.folder(name)
+        path = "\(path)/\(own)"
       }
     }
     return manifest

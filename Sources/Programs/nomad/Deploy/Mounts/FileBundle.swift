@@ -69,7 +69,9 @@ private final class PackFile: SpoolFile {
       parts.append(Part(start: end, bytes: entry.line, path: path))
       end += entry.line.count + entry.size
     }
-    (self.parts, count, self.disk) = (parts, end, disk)
+    self.parts = parts
+    count = end
+    self.disk = disk
   }
 
   func append(_ bytes: RawSpan) { preconditionFailure("a pack is only read") }

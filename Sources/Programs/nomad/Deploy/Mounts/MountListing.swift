@@ -32,7 +32,10 @@ struct MountListing {
     of mount: ComposeBundle, at path: String, known: [String: Bool]?, withheld: Set<String>, takesData: Bool,
     on disk: any LocalFiles
   ) throws {
-    (self.mount, self.disk, self.known, self.takesData) = (mount, disk, known, takesData)
+    self.mount = mount
+    self.disk = disk
+    self.known = known
+    self.takesData = takesData
     self.withheld = withheld.union(mount.covered)
     for name in (known ?? [:]).keys where Self.isContent(path + name, disk) {
       var parts = name.split(separator: "/").dropLast()

@@ -40,12 +40,18 @@ final class MountSender: ComposeSender {
   private var results: [ComposeBundle: Sent] = [:]
 
   init(_ workplace: Workplace, _ running: RunningApplication, choices: MountChoices) {
-    (self.workplace, self.running, self.choices, disk) = (workplace, running, choices, workplace.files)
+    self.workplace = workplace
+    self.running = running
+    self.choices = choices
+    disk = workplace.files
     salt = running.record.salt.isEmpty ? workplace.newSalt : running.record.salt
   }
 
   /// Call it before each conversion.
-  func begin() { (sent, dataFolders) = ([:], [:]) }
+  func begin() {
+    sent = [:]
+    dataFolders = [:]
+  }
 
   /// What cannot be listed is reported by `send`.
   func hasFiles(in mount: ComposeBundle) -> Bool { (try? listing(of: mount))?.hasFiles ?? true }
@@ -61,7 +67,8 @@ final class MountSender: ComposeSender {
   func send(_ mount: ComposeBundle) throws -> [String] {
     let listing = try listing(of: mount)
     let result = try results[mount] ?? bundle(mount, listing)
-    (results[mount], sent[mount.source]) = (result, result)
+    results[mount] = result
+    sent[mount.source] = result
     return result.references
   }
 

@@ -107,10 +107,11 @@ struct PeriodicDispatcher {
       let children: [Job] = core.replica.state.children(of: next.job).filter { $0.scheduledGroup == group }
       if skip(key, given: .launch(children.compactMap(\.launchTime).filter { $0 <= now }.max()), core) { return .done }
       // A time that came during a run was missed, which no record says after a release or an election.
-      let ends: [WallTime] = children.flatMap { core.replica.state.allocations(of: $0.key) }.filter(
-        \.clientStatus.hasEnded
-      ).map(\.endTime)
-      if group != nil, skip(key, given: .launch(ends.max()), core) { return .done }
+      if group != nil {
+        let runs = children.flatMap { core.replica.state.allocations(of: $0.key) }
+        let lastEnd = runs.filter(\.clientStatus.hasEnded).map(\.endTime).max()
+        if skip(key, given: .launch(lastEnd), core) { return .done }
+      }
     }
     let job: Job? = core.replica.state.job(next.job)
     if group != nil, let job, ScheduleRules.awaitsRelease(job, in: core.replica.state) {
