@@ -82,6 +82,7 @@ nav:
           - docs/reference/consul.md
       - docs/reference/compose.md
       - docs/reference/deploy.md
+      - docs/reference/mounts.md
       - docs/reference/files.md
       - docs/reference/settings.md
       - docs/reference/command.md
