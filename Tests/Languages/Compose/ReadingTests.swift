@@ -21,6 +21,9 @@ import Testing
     ("    ports:", "4: ports takes a list. Give it a value, or remove it."),
     ("    logging: {drivr: a}", "4: logging has no key drivr. Did you mean driver?"),
     ("    user: 'a\n    tty: true\n", "6: This is not YAML: found unexpected end of stream, while scanning a quoted"),
+    ("\tuser: a", "4: This line has a tab"),
+    ("    user:\u{A0}a\n    tty: true", "4: This line has a no-break space"),
+    ("---\nname:\u{A0}a", "5: This line has a no-break space"),
     ("\n    user: a\u{1}", "5: This is not YAML: control characters are not allowed."),
   ])
   func `a refusal names the line and the cause`(rest: String, expected: String) {

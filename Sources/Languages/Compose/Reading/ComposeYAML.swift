@@ -3,6 +3,7 @@ import JobFile
 
 /// Reads YAML as Compose does, keeping lines and the tags for merging. Aliases and `<<` are resolved.
 struct ComposeYAML {
+  private let text: String
   private let events: YAMLEvents
   private let file: ComposePlace
   private let budget: ComposeBudget
@@ -17,7 +18,7 @@ struct ComposeYAML {
     else { throw ComposeError("The file has too many %TAG directives.", at: file) }
     var text = text
     while true {
-      var reader = ComposeYAML(events: YAMLEvents(text), file: file, budget: budget)
+      var reader = ComposeYAML(text: text, events: YAMLEvents(text), file: file, budget: budget)
       do { return try reader.documents() } catch let fault as YAMLEvents.Fault {
         guard let respelt = respellingAnchor(in: text, at: fault) else { throw reader.refusal(fault) }
         text = respelt
@@ -49,14 +50,27 @@ struct ComposeYAML {
     // A stray quote or bracket shows only lines later.
     let isEarlier = !fault.context.isEmpty && fault.contextLine != fault.line
     let origin = isEarlier ? ", \(fault.context) from line \(fault.contextLine + 1)" : ""
-    return ComposeError("This is not YAML: \(fault.problem)\(origin).", at: place(fault.line))
+    let here = place(fault.line)
+    return strangeSpace(at: here) ?? (isEarlier ? strangeSpace(at: place(fault.contextLine)) : nil)
+      ?? ComposeError("This is not YAML: \(fault.problem)\(origin).", at: here)
+  }
+
+  /// An editor shows these like spaces, so the parser's own words would not lead to them.
+  private func strangeSpace(at place: ComposePlace) -> ComposeError? {
+    let line = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).dropFirst(place.line - 1).first
+    let indentation = line?.prefix(while: \.isWhitespace) ?? ""
+    guard let name = indentation.contains("\t") ? "tab" : line?.contains("\u{A0}") == true ? "no-break space" : nil
+    else { return nil }
+    return ComposeError("This line has a \(name), where YAML takes only plain spaces.", at: place)
   }
 
   private mutating func documents() throws -> [ComposeValue] {
     var result: [ComposeValue] = []
     while case .document = try events.read().kind {
       let root = try value(events.read(), depth: 0)
-      guard case .map = root.content else { throw root.expected("keys such as services in each document of the file") }
+      guard case .map = root.content else {
+        throw strangeSpace(at: root.place) ?? root.expected("keys such as services in each document of the file")
+      }
       result.append(root)
       _ = try events.read()
     }
