@@ -26,7 +26,8 @@ struct MirrorWatch {
   /// Those of the decision that the reports are about.
   private(set) var epochs: [UInt64] = []
   private var decidedAt: Instant = .start
-  private var unlinkedSince: Instant?
+  /// From the first to the last time at which both nodes reported that they have no link.
+  private var unlinked: ClosedRange<Instant>?
   /// A planted bug.
   var promotesOutdated: Bool = false
 
@@ -159,11 +160,16 @@ struct MirrorWatch {
       return set.deciding(.alone, at: now.wall) { $1.lineage = String(own[$0].lineage.prefix(64)) }
     }
     if own?.allSatisfy(\.isInStep) == true, hasSoundMirror(set) {
-      unlinkedSince = nil
+      unlinked = nil
       return set.deciding(.joining, at: now.wall)
     }
     let isLinked: Bool? = own?.allSatisfy { $0.connection == .connected }
-    if let isLinked { unlinkedSince = isLinked ? nil : unlinkedSince ?? now.instant }
+    // A node that is silent, or still prepares its copy, says nothing about the network between the two.
+    if isLinked == true || isSilent(set.primary, at: now.instant) || isSilent(set.second, at: now.instant) {
+      unlinked = nil
+    } else if isLinked == false, copies(on: set.second) != nil {
+      unlinked = (unlinked?.lowerBound ?? now.instant)...now.instant
+    }
     guard now.instant - decidedAt >= Self.progressInterval else { return nil }
     func failure(of node: NodeID?, _ name: String) -> String? {
       guard isSilent(node, at: now.instant) else { return nil }
@@ -173,7 +179,9 @@ struct MirrorWatch {
     var trouble: String = failure(of: set.primary, primary) ?? failure(of: set.second, second) ?? ""
     if trouble.isEmpty, copies(on: set.second)?.contains(where: { $0.disk == .failed }) == true {
       trouble = "The disk of \(second) fails"
-    } else if trouble.isEmpty, set.second != nil, unlinkedSince.map({ now.instant - $0 >= Self.connectTime }) == true {
+    } else if trouble.isEmpty, set.second != nil, let unlinked,
+      unlinked.upperBound - unlinked.lowerBound >= Self.connectTime
+    {
       trouble = "\(primary) does not reach \(second) at the TCP ports from \(VolumeMirror.ports.lowerBound)"
     }
     // Each side knows what differs only when they have exchanged their bitmaps.
