@@ -50,12 +50,15 @@ package struct IngressInstaller {
     try client.update(IngressClient.Path.settings, to: items)
     for warning in settings.sharingWarnings { call.printError("Warning: " + warning) }
     // The proxies start first, because the CA may send the first challenge to any of them.
+    var unplaced: [IngressJob] = []
     for job in IngressJob.allCases {
       let isKept = customized.contains(job)
       let evaluation = isKept ? nil : try job.register(job.file(pinned(for: job)), client, call)
       call.printResult("==> Waiting for the job \(job.rawValue)" + (isKept ? ", which keeps your changes" : ""))
-      try job.wait(after: evaluation, until: deadline, client, call)
+      if try !job.wait(after: evaluation, until: deadline, client, call) { unplaced.append(job) }
     }
+    // The hosts of a new cluster may have become ready meanwhile.
+    for job in unplaced { try job.wait(after: nil, until: deadline, client, call) }
   }
 
   /// The options with the digest of the job's image. One that runs is kept, so that a further domain restarts nothing.
@@ -186,16 +189,20 @@ extension IngressJob {
     return reply.evalID
   }
 
-  /// Waits until the job works, fails or runs out of time.
+  /// Waits until the job works, fails or runs out of time. Returns false if no host has taken it.
+  @discardableResult
   func wait(after evaluation: String?, until deadline: Interval, _ client: IngressClient, _ call: any IngressCall)
-    throws
+    throws -> Bool
   {
     func health() throws -> IngressJobHealth { try IngressJobHealth(self, client, at: call.unixSeconds) }
     let before = try health()
     while call.wallTime.unixNanoseconds < deadline.nanoseconds {
       let scheduling = try evaluation.flatMap { try client.find("/v1/evaluation/" + $0, as: EvaluationView.self) }
-      if scheduling?.status != "pending", try health().hasSettled(since: before) { return }
+      if scheduling?.status != "pending", case let now = try health(), now.hasSettled(since: before) {
+        return !now.instances.isEmpty
+      }
       call.pause(milliseconds: 1000)
     }
+    return true
   }
 }
