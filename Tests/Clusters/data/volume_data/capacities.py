@@ -86,7 +86,8 @@ def deletion(site):
     site.nomad("job stop db")
     eventually(lambda: block("volumes.md", "nomad volume delete").run(site.operator, {"uploads": "db"}), 60, 1)
     expect(VOLUMES in site.one.run("cat /proc/mounts"), False)
-    eventually(lambda: expect_in(site.nomad("volume copies"), "deleted; erased on"), 60, 1)
+    # Each host lists its copy some seconds later.
+    eventually(lambda: expect(site.nomad("volume copies").count("deleted; erased on"), 2), 60, 1)
     site.nomad("volume copies -delete -yes")
     expect(site.one.run(f"ls {VOLUMES}"), "")
 

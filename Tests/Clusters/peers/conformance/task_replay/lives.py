@@ -133,7 +133,9 @@ class Life:
             if "do" in step:
                 # Once the two runs have diverged, there is nothing to wait for.
                 limit = patience if self.node.engine.is_up else 1
-                if not await_quietly(lambda: len(self.events()) >= len(wanted), limit):
+                # nomadd may tell more events than the recording, and a log needs every start.
+                starts = sum(kind == "Started" for _, kind, _ in wanted) if step["do"].startswith("alloc logs") else 0
+                if not await_quietly(lambda: self.count_starts() >= starts and len(self.seen) >= len(wanted), limit):
                     patience = 2
                 time.sleep(min(step["t"] - last, 1.5))
                 last = step["t"]
