@@ -21,6 +21,8 @@ def test_the_load_tool_leaves_nothing(options):
     for method in "ping", "heartbeat":
         report = bench(f"rpc -method {method} -connections 1 -streams 4 -duration 1s -warm-up 100ms")
         expect((report["method"], report["errors"]), (method, 0))
+    written = server.run(f"timeout --preserve-status 4 {options.bin}/nomad-bench write -streams 1 -json - 2>errors")
+    expect(json.loads(written)[0]["version"] > 0, True)
     expect(bench("crowd -connections 5")["connections"], 5)
     expect(bench("load -clients 5 -duration 2s -report first")["stages"][0]["clients"], 5)
     expect(len(bench("compare first.json first.json")), 2)
@@ -49,7 +51,8 @@ def test_clean_removes_what_scale_has_left(options):
     results = server.run(f"{scale} -json - 2>errors")
     expect(json.loads(results)[0]["figures"][0]["figure"]["name"], "placed")
     expect_in(server.run(f"{bench} clean"), "2 fake nodes and 2 jobs")
-    written = json.loads(server.run(f"timeout --preserve-status 2 {bench} write -streams 1 -json - 2>errors"))
+    write = f"{bench} write -servers 127.0.0.1:4647 -streams 1 -json -"
+    written = json.loads(server.run(f"timeout --preserve-status 2 {write} 2>errors"))
     expect(len(written), len(server.api("/v1/nodes")))
     expect_in(server.run(f"{bench} clean"), "fake node")
     expect((server.api("/v1/nodes"), server.api("/v1/jobs")), ([], []))

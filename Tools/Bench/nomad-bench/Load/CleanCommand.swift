@@ -93,7 +93,7 @@ struct CleanCommand {
   private func mayBeRunning(_ scope: RunScope, _ meta: JSONValue, _ api: APIPool) throws -> Bool {
     if meta.text("host") == Self.host, let pid = Int(meta.text("pid")) {
       let words: String = (try? FileText.read("/proc/\(pid)/cmdline")) ?? ""
-      return words.contains("\0load\0") || words.contains("\0rpc\0")
+      return ["load", "rpc", "write"].contains { words.contains("\0\($0)\0") }
     }
     return try api.ask(scope.nodes(#"and Status == "down""#)).array?.isEmpty != false
   }

@@ -80,7 +80,8 @@ struct LoadRequests {
   /// Registers a fake node with this class. Its status is down, so that servers expect no heartbeats.
   func registration(number: Int, nodeClass: String) -> [UInt8] {
     var node = node(number)
-    node.nodeClass = nodeClass
+    // The class of a run's nodes marks them as the tool's.
+    if scope == nil { node.nodeClass = nodeClass } else { node.attributes.append(NodeAttribute("class", nodeClass)) }
     node.status = "down"
     var bytes: [UInt8] = []
     node.encodeRegister(WriteRequest(region: region), into: &bytes)

@@ -96,7 +96,6 @@ struct RPCReport {
       }
     }
     lines.append("errors   \(errors)" + (firstError.map { ": \($0)" } ?? ""))
-    if method != LoadMethod.ping.rawValue { lines.append(LoadRequests.leftovers) }
     return lines.joined(separator: "\n") + "\n"
   }
 }

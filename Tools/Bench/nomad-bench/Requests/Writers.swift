@@ -30,7 +30,7 @@ final class Writers: LoopDelegate {
 
   private let loop: Loop
   private let network: NetworkShell
-  private let requests = LoadRequests(.register, region: "global")
+  private let requests: LoadRequests
   private let handshake: TLSHandshake?
   private let versions: Int
   private let pause: Interval
@@ -42,8 +42,11 @@ final class Writers: LoopDelegate {
   /// The newest acknowledged version of each node.
   private(set) var acknowledged: [Int: Int] = [:]
 
-  init(_ targets: [SocketAddress], streams: Int, versions: Int, pause: Interval, access: BenchAccess) throws(LoopError)
-  {
+  init(
+    _ targets: [SocketAddress], requests: LoadRequests, streams: Int, versions: Int, pause: Interval,
+    access: BenchAccess
+  ) throws(LoopError) {
+    self.requests = requests
     loop = try Loop()
     network = try NetworkShell(loop: loop)
     network.tls = access.context
