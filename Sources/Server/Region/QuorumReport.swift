@@ -193,7 +193,8 @@ extension RegionMachine {
         + "silent one until it answers. Start those servers, or correct retry_join. If you know that no cluster runs "
         + "there, run 'nomad server bootstrap' against this server."
     case .metCluster: Self.metClusterRemedy
-    case .joinsCluster(let name): "If this lasts, see 'nomad operator quorum' on \(name)."
+    case .joinsCluster(let name):
+      "If this lasts, that cluster has no leader. 'nomad operator quorum' on \(name) says how to recover it."
     case .waitsForLeader where configuration.hasFormed:
       "If other servers have a leader, run 'nomadd join' here with a token of theirs. If a majority has lost or "
         + "damaged its data, stop them all, compare 'nomadd operator raft recover -dry-run' on each, damaged or not, "

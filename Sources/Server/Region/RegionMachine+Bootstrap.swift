@@ -197,7 +197,7 @@ extension RegionMachine {
     case .tooFew(let have, let need): return "waiting for servers: \(have) of \(need) present"
     case .notJoined where !configuration.join.hasEntries: return "waiting for an answer from the servers in Consul"
     case .notJoined: return "waiting for an answer from the servers in retry_join"
-    case .joinsCluster(let name): return "\(name) belongs to a cluster already; waiting to be added by its leader"
+    case .joinsCluster(let name): return "\(name) belongs to a cluster already; only a leader can add this server"
     case .metCluster:
       return "the cluster \(bootstrap.metCluster) ran here, and none of its servers can be reached; not replacing it "
         + "by an empty one"

@@ -3,7 +3,7 @@ import Raft
 import Region
 
 /// An autoscaling group, which knows only the health check. Its new servers have new names and addresses, and find the
-/// others by a DNS name.
+/// others by a DNS name. Under a secret, some come from the image of a member, and the secret may be replaced.
 extension AccidentScenario {
   private static let check: String = "/v1/agent/health"
   /// How long the group lets a server fail its check. A successor waits ten seconds for its vote.
@@ -15,6 +15,12 @@ extension AccidentScenario {
     configuration += ", a group that polls \(url)"
     if plantedBug != .metClusterIsForgotten {
       guard refresh(polling: url), demandRecovery("all servers are new") else { return }
+      if let secret, happens("a new secret", 0.7) {
+        do { self.secret = try SetUpCommands(simulation).replace(secret, of: servers) } catch {
+          return simulation.checker.violation("the secret cannot be replaced: \(error)")
+        }
+        guard refresh(polling: url), demandRecovery("all servers have the new secret") else { return }
+      }
       simulation.crash(simulation.draw(from: servers), .power)
       let replaced: Int = supervise(polling: url, for: .minutes(2))
       if replaced != 1 { simulation.checker.violation("the group has replaced \(replaced) servers after one was lost") }
@@ -103,7 +109,12 @@ extension AccidentScenario {
       simulation.start(server)
       return server
     }
-    do { try SetUpCommands(simulation).start(server: server, with: secret) } catch {
+    let commands = SetUpCommands(simulation)
+    let image = simulation.random.chance(0.3) ? running.first(where: \.hasRaftState) : nil
+    do {
+      if let image { try commands.copyImage(of: image, to: server, with: secret) }
+      try commands.start(server: server, with: secret, isBlankCopy: image != nil)
+    } catch {
       simulation.checker.violation("\(name) cannot start with the secret: \(error)")
     }
     return server

@@ -11,7 +11,7 @@ extension AccidentScenario {
   /// Starts the servers in any order with one secret. One of them may have a wrong one at first.
   func formWithSecret() throws -> Bool {
     let commands = SetUpCommands(simulation)
-    let (secret, wrong): (ClusterSecret, ClusterSecret) = (drawSecret(), drawSecret())
+    let (secret, wrong): (ClusterSecret, ClusterSecret) = (commands.drawSecret(), commands.drawSecret())
     self.secret = secret
     let mistaken: VirtualAgent? =
       servers.count > 1 && happens("a wrong secret", 0.4) ? simulation.draw(from: servers) : nil
@@ -38,10 +38,6 @@ extension AccidentScenario {
       try commands.start(client: client, with: secret.forClients(at: simulation.moment(client).wall), asking: server)
     }
     return true
-  }
-
-  private func drawSecret() -> ClusterSecret {
-    .server((0..<32).map { _ in UInt8(truncatingIfNeeded: simulation.random.next()) })
   }
 
   /// Starts a server and a client that keep asking to join, from before the first server starts.

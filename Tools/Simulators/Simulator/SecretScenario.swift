@@ -1,5 +1,4 @@
 import Base
-import Crypto
 import Joining
 
 /// A cluster lives on its secret alone. Its servers may come from an image in which the agent has run. Then the secret
@@ -36,7 +35,7 @@ public final class SecretScenario: Scenario {
   }
 
   private func form() throws {
-    secret = drawSecret()
+    secret = commands.drawSecret()
     servers = simulation.addServers(3)
     let usesImage: Bool = simulation.random.chance(0.5)
     if usesImage {
@@ -44,16 +43,7 @@ public final class SecretScenario: Scenario {
       try commands.start(server: servers[0], with: secret)
       simulation.wait(upTo: .seconds(5))
       simulation.crash(servers[0])
-      for copy in servers.dropFirst() {
-        // This gives the copy a configuration. Its ID and its key are then the image's.
-        try commands.start(server: copy, with: secret)
-        simulation.crash(copy)
-        copy.serverID = servers[0].serverID
-        let (key, authority) = (servers[0].credentials?.key, try servers[0].credentials?.authority())
-        guard let key, let authority else { throw SetUpCommands.Failure(description: "the image has no key") }
-        let now: WallTime = simulation.moment(copy).wall
-        copy.credentials = try VirtualCredentials(key: key, authority: authority, host: copy.plan.host, at: now)
-      }
+      for copy in servers.dropFirst() { try commands.copyImage(of: servers[0], to: copy, with: secret) }
     }
     for server in servers.shuffled(using: &simulation.random) {
       try commands.start(server: server, with: secret, isBlankCopy: usesImage && server !== servers[0])
@@ -74,20 +64,8 @@ public final class SecretScenario: Scenario {
   /// `nomadd rotate-ca --secret-file`
   private func replaceSecret() throws {
     configuration += ", a new secret"
-    let (former, own, tasks) = (secret, simulation.draw(from: servers), clients.map(\.tasks))
-    secret = drawSecret()
-    let now: WallTime = simulation.moment(own).wall
-    guard let next = try secret.authority(region: own.plan.region, at: now),
-      let ended = try former.authority(region: own.plan.region, at: now)
-    else { preconditionFailure("both are secrets for servers") }
-    _ = try commands.rotateAuthority(on: own, without: [], to: next)
-    let key: [UInt8] = try next.firstGossipKey()
-    for (verb, key) in [("install", key), ("use", key), ("remove", try ended.firstGossipKey())] {
-      let body: String = #"{"Key": "\#(Base64.encode(key.bytes))"}"#
-      simulation.demandSuccess("PUT", "/v1/agent/keyring/" + verb, Array(body.utf8), at: own)
-    }
-    // This stands for the keyring file.
-    for server in servers { server.plan.server?.gossipKey = key }
+    let (former, tasks) = (secret, clients.map(\.tasks))
+    secret = try commands.replace(former, of: servers)
 
     let late: VirtualAgent = simulation.addClient(simulation.agents.count, of: servers)
     if (try? commands.start(client: late, with: former, asking: simulation.draw(from: servers))) != nil {
@@ -140,10 +118,6 @@ public final class SecretScenario: Scenario {
     let derived: ClusterSecret = try secret.forClients(at: simulation.moment(client).wall)
     try commands.start(client: client, with: derived, asking: simulation.draw(from: servers))
     clients.append(client)
-  }
-
-  private func drawSecret() -> ClusterSecret {
-    .server((0..<32).map { _ in UInt8(truncatingIfNeeded: simulation.random.next()) })
   }
 
   private func failure(_ text: String) -> SetUpCommands.Failure { SetUpCommands.Failure(description: text) }
