@@ -3,7 +3,7 @@ import os
 import re
 import time
 
-from harness import Steps, eventually, expect, expect_in, host as hosts, marks, side_by_side
+from harness import Steps, eventually, expect, expect_in, host as hosts, marks, side_by_side, wait
 from harness.images import Image, start_docker
 
 from .faithful import IDLE, Folder
@@ -189,6 +189,17 @@ def test_only_what_was_written_ties_a_service_to_its_host(package):
     eventually(lambda: expect(home("web")[0] in (first, second), False), 120, 1)
     first.start()
     eventually(lambda: expect(app.run("nomad exec free writer cat /notes"), "12"), 120, 1)
+
+    report = """  report: {image: "busybox:1", command: cat /forms/a, x-schedule: "0 0 29 2 *",
+    volumes: ["./forms:/forms"]}"""
+    app = Folder(server, "reports", report, files={"forms/a": "blank form\n"})
+    expect_in(app.run("nomad deploy; nomad restart reports report"), "blank form")
+    (run,) = (each for each in server.api("/v1/allocations") if each["JobID"].startswith("reports/"))
+    volume = next(each["ID"] for each in server.api("/v1/volumes?type=host") if "reports" in each["Name"])
+    eventually(lambda: expect_in(str(server.api(f"/v1/node/{run['NodeID']}")["Attributes"]), f"{volume}=unwritten"))
+    next(each for each in clients if each.name == run["NodeName"]).kill()
+    wait("another host", lambda: server.api(f"/v1/volume/host/{volume}")["NodeID"] != run["NodeID"], 120, 1)
+    expect_in(app.run("nomad restart reports report"), "blank form")
 
 
 @marks.docker

@@ -40,6 +40,8 @@ enum UnwrittenVolumes {
       guard instance.jobKey.namespace == volume.config.namespace, instance.nextAllocation == nil,
         let job = state.job(instance.jobKey), !job.isStopped, instance.job?.version == job.version
       else { return false }
+      // The last run of a schedule stands for the next one.
+      if job.scheduledGroup != nil, instance.isTerminal { return job.parentKey.flatMap(state.job)?.isStopped == false }
       return instance.clientStatus == .lost || instance.transition.migrates == true
         || (node.isDraining && !instance.isTerminal)
     }
@@ -49,6 +51,9 @@ enum UnwrittenVolumes {
     }
     while let index = rest.firstIndex(where: { instance in volumes.contains { uses(instance, $0) } }) {
       let instance = rest.remove(at: index)
+      if let key = instance.job?.parentLaunchKey, instance.job?.scheduledGroup != nil {
+        rest.removeAll { $0.job?.parentLaunchKey == key }
+      }
       instances.append(instance)
       let known = volumes.map(\.config.id)
       volumes += neighbours.filter { uses(instance, $0) && !known.contains($0.config.id) }
