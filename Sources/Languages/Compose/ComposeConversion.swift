@@ -1,4 +1,5 @@
 import Base
+import JobFile
 
 /// The machine on which a Compose file is converted. The caller does the reading, and all paths are absolute.
 public struct ComposeHost {
@@ -114,8 +115,8 @@ public struct ComposeConversion {
   /// A dynamic host volume.
   public struct Volume: Equatable, Sendable {
     public let name: String
-    /// HCL, as `volume create` takes it.
-    public let specification: String
+    /// A file for `volume create`.
+    public let specification: JobTree
   }
 
   /// An image to build and push.
@@ -139,9 +140,8 @@ public struct ComposeConversion {
 
   /// The job's name.
   public let name: String
-  /// The job in HCL. It reads mounted files by their paths from the host's `directory`. Its texts are those of the
-  /// files only if it is parsed with `JobFileRequest.keepsBytes`.
-  public let job: String
+  /// The job. Printed as a job file, it reads mounted files by their paths from the host's `directory`.
+  public let tree: JobTree
   /// `nomad/jobs/NAME`.
   public let variablePath: String
   public let wiring: VariableWiring

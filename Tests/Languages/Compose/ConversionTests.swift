@@ -28,13 +28,14 @@ struct Converted {
     host.namespace = namespace
     adjust(&host)
     result = try .convert(["."], name: name, hosts: hosts, on: host)
-    #expect(try Layout.formatted(Array(result.job.utf8), name: "job") == Array(result.job.utf8), "\(result.job)")
-    var request = JobFileRequest(name: "job", bytes: Array(result.job.utf8), random: RandomSource(seed: 1))
-    request.keepsBytes = true
+    job = try result.tree.job()
+    let file = Array(result.tree.text.utf8)
+    #expect(try Layout.formatted(file, name: "job") == file, "\(text)")
+    var request = JobFileRequest(name: "job", bytes: file, random: RandomSource(seed: 1))
     request.files = JobFileSystem(
       currentDirectory: "/shop", homeDirectory: "/",
       read: { files[absolute($0)].map { .success($0) } ?? .failure(.missing) }, list: { below(absolute($0)) })
-    job = try request.parse().get()
+    #expect(try request.parse().get() == job, "the job file means another job than a deploy registers: \(text)")
   }
 
   init(service: String, _ others: [String: String] = [:]) throws {
@@ -42,7 +43,7 @@ struct Converted {
     try self.init("services:\n  web:\n    \(image)\n    \(service)\n", others)
   }
 
-  var text: String { result.job }
+  var text: String { result.tree.text }
   var groups: [JSONValue] { job["TaskGroups"]?.array ?? [] }
   var tags: [String] {
     let services: [JSONValue] = groups.flatMap { $0["Services"]?.array ?? [] }
@@ -96,7 +97,7 @@ struct NamingSender: ComposeSender {
   func `a password is only among the secrets`(service: String) throws {
     let result = try Converted(service: service, [".env": "PW=hunter2"]).result
     #expect(result.secrets.filter { $0.value.contains("hunter2") }.map(\.readers) == [["web"]])
-    #expect(!(result.notes + [result.job]).joined().contains("hunter2"))
+    #expect(!(result.notes + [result.tree.text]).joined().contains("hunter2"))
   }
 
   @Test func `a secret is named after its source, whatever others have its value`() throws {
@@ -134,7 +135,7 @@ struct NamingSender: ComposeSender {
 
   @Test func `services that are built alike share an image`() throws {
     let result = try Converted("services: {a: {build: .}, b: {build: .}, c: {build: {target: t}}}").result
-    #expect(result.builds.map(\.image) == ["shop-a:1", "shop-c:1"] && !result.job.contains("shop-b:1"))
+    #expect(result.builds.map(\.image) == ["shop-a:1", "shop-c:1"] && !result.tree.text.contains("shop-b:1"))
   }
 
   @Test func `a build has its secrets only in its environment`() throws {

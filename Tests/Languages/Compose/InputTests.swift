@@ -16,7 +16,7 @@ import Testing
       let shown: String
       do {
         let result = try Converted(yaml, others).result
-        shown = ([result.job] + result.notes + result.volumes.map(\.specification)).joined()
+        shown = ([result.tree.text] + result.notes + result.volumes.map(\.specification.text)).joined()
       } catch { shown = "\(error)" }
       #expect(!shown.contains("q7zq7"), "\(key.path)")
     }
@@ -38,7 +38,7 @@ import Testing
       """
     let other = "services: {a: {environment: ['A=a${API_TOKEN}']}}"
     let result = try Converted(yaml, [".env": Self.variables, "more.env": "A=a$INDIRECT", "other.yaml": other]).result
-    #expect(!result.job.contains("q7zq7") && result.secrets.count { $0.value.contains("q7zq7") } == 1)
+    #expect(!result.tree.text.contains("q7zq7") && result.secrets.count { $0.value.contains("q7zq7") } == 1)
   }
 
   @Test func `the text around a secret stays, and a command is split as in Compose`() throws {

@@ -115,11 +115,11 @@ import Testing
     #expect(templates.contains { $0["DestPath"]?.string?.utf8.elementsEqual("local/conf/u\u{308}.txt".utf8) == true })
   }
 
-  @Test(arguments: [("a$$${B}", "a", "$b"), ("$${C:-${B}}", "", "${C:-b")])
-  func `a dollar sign before a secret does not spoil the reference`(value: String, lead: String, stored: String) throws
+  @Test(arguments: [("a$$${B}", "a${secret.job.B_PART}", "$b"), ("$${C:-${B}}", "${secret.job.B_PART}}", "${C:-b")])
+  func `a dollar sign before a secret does not spoil the reference`(value: String, text: String, stored: String) throws
   {
     let converted = try Converted(service: "environment: {A: '\(value)'}", [".env": "B=b"])
-    #expect(converted.task?["Env"]?["A"]?.string?.hasPrefix(lead + "${secret.job.B_PART}") == true)
+    #expect(converted.task?["Env"]?["A"]?.string == text)
     #expect(converted.result.secrets.map(\.value) == [stored])
   }
 

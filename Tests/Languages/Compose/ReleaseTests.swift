@@ -107,7 +107,7 @@ import Testing
   @Test func `a slow check gets its time`() throws {
     let converted = try Converted(service: "healthcheck: {test: a, start_period: 10m, interval: 10s, retries: 6}")
     #expect(converted.groups[0]["Update"]?["HealthyDeadline"]?.integer == 720_000_000_000)
-    #expect(converted.result.notes.isEmpty && converted.result.job.contains("nomadd_retries"))
+    #expect(converted.result.notes.isEmpty && converted.text.contains("nomadd_retries"))
   }
 
   @Test(arguments: [

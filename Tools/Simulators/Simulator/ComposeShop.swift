@@ -59,8 +59,7 @@ final class ComposeShop: CustomStringConvertible {
       read: { $0 == path ? file : nil })
     let conversion = try ComposeConversion.convert([path], hosts: ["web:8000=shop.example.com"], on: host)
     volumes = conversion.volumes.map(\.name)
-    let request = JobFileRequest(name: "job", bytes: Array(conversion.job.utf8), random: RandomSource(seed: 0))
-    var job: JSONObject = try request.parse().get()
+    var job: JSONObject = try conversion.tree.job()
     job["Release"] = ["Compose": true]
     return JSONValue.object(["Job": .object(job)]).text()
   }

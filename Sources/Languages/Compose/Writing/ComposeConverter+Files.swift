@@ -1,4 +1,5 @@
 import Base
+import JobFile
 
 /// A file that travels with the job.
 struct MountedFile {
@@ -182,22 +183,34 @@ extension ComposeConverter {
         && file.path?.lastComponent.first != "." && !file.text.includes(SecretTemplate.delimiter)
     }
     guard areAlike else { return false }
-    let source = host.relative(root)
-    let each = { (folder: String) in "\"\(JobText.escaped(folder))/${template.value}\"" }
-    service.templates.block("dynamic", "template") { dynamic in
-      let all = "fileset(\(JobText.quote(source)), \"**\")"
-      dynamic.set("for_each", expression: "[for name in \(all) : name if substr(basename(name), 0, 1) != \".\"]")
-      dynamic.block("content") {
-        $0.set("destination", expression: each(place))
-        $0.set("perms", files.first?.isExecutable == true ? "755" : nil)
+    let isExecutable = files.first?.isExecutable == true
+    var templates = JobTree()
+    for file in files.sorted(by: { ($0.path ?? "").utf8.lexicographicallyPrecedes(($1.path ?? "").utf8) }) {
+      templates.block("template") {
+        $0.set("destination", place + (file.path ?? "").dropFirst(root.count))
+        $0.set("perms", isExecutable ? "755" : nil)
         $0.set("left_delimiter", SecretTemplate.delimiter)
-        $0.set("data", expression: "file(\(each(source)))")
+        $0.set("data", file.text)
       }
     }
+    let source = JobTree.escaped(host.relative(root))
+    let perms = isExecutable ? "\n    perms          = \"755\"" : ""
+    let loop = """
+      dynamic "template" {
+        for_each = [for name in fileset("\(source)", "**") : name if substr(basename(name), 0, 1) != "."]
+
+        content {
+          destination    = "\(JobTree.escaped(place))/${template.value}"\(perms)
+          left_delimiter = \(JobTree.quote(SecretTemplate.delimiter))
+          data           = file("\(source)/${template.value}")
+        }
+      }
+      """
+    service.templates.append(templates, spelledAs: loop.parts(separatedBy: "\n"))
     return true
   }
 
-  private func writeContent(of file: MountedFile, to template: inout JobText) {
+  private func writeContent(of file: MountedFile, to template: inout JobTree) {
     if let kept = file.kept {
       template.set("left_delimiter", kept.delimiter)
       return template.set("data", kept.text)
@@ -214,12 +227,8 @@ extension ComposeConverter {
         SecretTemplate.reference(to: secrets.items[$0].key, delimiter: delimiter)
       }
       template.set("data", SecretTemplate.wrapping(body, at: variablePath, delimiter: delimiter))
-    } else if let path = file.path {
-      template.set("data", expression: "file(\(JobText.quote(host.relative(path))))")
-    } else if file.text.utf8.last == .ascii("\n"), !file.text.includes("EOT"), !file.text.includes("\r") {
-      template.set("data", expression: "<<EOT\n\(JobText.escapingTemplates(file.text))EOT")
     } else {
-      template.set("data", file.text)
+      template.set("data", term: .document(file.text, path: file.path.map(host.relative)))
     }
   }
 }

@@ -1,9 +1,10 @@
 import Base
+import JobFile
 import Workload
 
 /// The group of a service, and the task that fills its volumes.
 extension ComposeConverter {
-  func writeGroup(_ service: ComposeService, to group: inout JobText) throws {
+  func writeGroup(_ service: ComposeService, to group: inout JobTree) throws {
     // Visitors come to this port through the application's own web server, so it must accept connections.
     let watched = service.isOnHost ? nil : service.backendPort
     let own = service.endpoints.isEmpty ? [watched].compactMap { $0 } : service.endpoints.map(\.port)
@@ -54,7 +55,7 @@ extension ComposeConverter {
     if !service.kept.isEmpty || service.hasHostZone || !service.mountedFiles.isEmpty {
       let ability = service.mountedFiles.isEmpty ? KeptPath.attribute : MountedFiles.attribute
       group.block("constraint") {
-        $0.set("attribute", expression: "\"${attr.\(ability.name)}\"")
+        $0.set("attribute", term: .variable("attr." + ability.name))
         $0.set("operator", "is_set")
       }
     }
@@ -77,15 +78,15 @@ extension ComposeConverter {
 
   // MARK: Services
 
-  private func writeServices(of service: ComposeService, ports: [String], check: JobText, to group: inout JobText) {
+  private func writeServices(of service: ComposeService, ports: [String], check: JobTree, to group: inout JobTree) {
     for (index, name) in names(of: service).enumerated() {
-      var expression = JobText.quote(name)
+      var term = JobTree.Term.text(name)
       if name.contains("_") {
         group.comment("The name \(name) has an underscore, which is allowed only through a variable.")
-        expression = index == 0 ? "\"${NOMAD_GROUP_NAME}\"" : "\"${NOMAD_META_alias\(index)}\""
+        term = .variable(index == 0 ? "NOMAD_GROUP_NAME" : "NOMAD_META_alias\(index)")
       }
       group.block("service") { block in
-        block.set("name", expression: expression)
+        block.set("name", term: term)
         guard index == 0 else { return block.set("tags", list: networkTags(of: service)) }
         block.set("port", ports.first)
         block.set("tags", list: (service.endpoints.first?.tags ?? []) + service.accessTags + networkTags(of: service))
@@ -108,9 +109,9 @@ extension ComposeConverter {
 
   /// A check sees the task's environment but not its `secret` block, so `environment` gets the secrets that it needs.
   private func check(of service: ComposeService, environment: inout [(name: String, text: HiddenText)]) throws
-    -> JobText
+    -> JobTree
   {
-    var check = JobText()
+    var check = JobTree()
     guard let given = service["healthcheck"], let command = service.check.first, !service.isStep,
       service.schedule == nil
     else {
@@ -139,7 +140,7 @@ extension ComposeConverter {
 
   // MARK: New volumes
 
-  private func writeSeed(for service: ComposeService, to group: inout JobText) {
+  private func writeSeed(for service: ComposeService, to group: inout JobTree) {
     guard !service.seeds.isEmpty else { return }
     let name = "fill-volumes".unlike([service.name])
     var steps = [#"fill() { [ ! -d "$1" ] || [ -n "$(ls -A $2)" ] || cp -a "$1/." $2; }"#]
@@ -151,7 +152,7 @@ extension ComposeConverter {
       task.block("config") {
         $0.set("image", service.image)
         $0.set("entrypoint", list: ["sh", "-ec"])
-        $0.set("command", expression: JobText.quoteForDriver(steps.joined(separator: "; ")))
+        $0.set("command", term: .driverText(steps.joined(separator: "; ")))
       }
       task.block("resources") { $0.set("memory", 128) }
       for (volume, _) in service.seeds {

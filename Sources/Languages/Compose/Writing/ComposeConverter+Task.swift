@@ -1,5 +1,6 @@
 import Base
 import IngressRecords
+import JobFile
 import Workload
 
 /// The task that runs a service's container.
@@ -25,7 +26,7 @@ extension ComposeConverter {
 
   func writeTask(
     _ service: ComposeService, environment: [(name: String, text: HiddenText)], ports: [ComposePort],
-    to task: inout JobText
+    to task: inout JobTree
   ) throws {
     // The client chooses NVIDIA's runtime by itself for a task with a card.
     if let runtime = service["runtime"], runtime.text != "runc", !(service.wantsDevices && runtime.text == "nvidia") {
@@ -49,19 +50,19 @@ extension ComposeConverter {
     // With its own restart policy, the step is to be tried again.
     if service.mayFail, service.restart == nil || service.neverRestarts {
       task.comment("Those who wait for it do not require it, so no exit code fails the release.")
-      task.set("success_exit_codes", expression: "range(1, 256)")
+      task.set("success_exit_codes", term: .range(1..<256))
     }
     try task.block("config") { config in
       try writeProgram(of: service, to: &config)
       config.set("ports", list: service.isOnHost ? [] : ports.map(\.label))
-      config.set("volumes", list: service.binds, quote: JobText.quoteForDriver)
+      config.set("volumes", terms: service.binds.map(JobTree.Term.driverText))
       try writeOptions(of: service, to: &config)
       let hardLimit = limit ?? max(Self.usualLimit, 2 * reserved)
       guard hardLimit > reserved else { return }
       config.comment("The most memory that it may use, in MB. resources.memory is what is reserved for it.")
       config.set("memory_hard_limit", hardLimit)
     }
-    task.set("env", map: environment) { quote($0, of: service, escaping: JobText.escaped) }
+    task.set("env", terms: environment.map { ($0.name, term(for: $0.text, of: service, isForDriver: false)) })
     if service.refersToSecrets {
       task.block("secret", "job") {
         $0.set("provider", "nomad")
@@ -106,19 +107,19 @@ extension ComposeConverter {
     return max(100, Int(cores * (given === limit ? 250 : 1000)))
   }
 
-  private func quote(_ text: HiddenText, of service: ComposeService, escaping: (String) -> String) -> String {
-    let inside = text.joined(literal: escaping) { index in
-      service.refersToSecrets = true
-      return "${secret.job.\(secrets.items[index].key)}"
-    }
-    return "\"" + inside + "\""
+  private func term(for text: HiddenText, of service: ComposeService, isForDriver: Bool) -> JobTree.Term {
+    .pieces(
+      text.pieces.map { piece in
+        switch piece {
+        case .literal(let text): return .literal(isForDriver ? JobTree.escapingTemplates(text) : text)
+        case .secret(let index):
+          service.refersToSecrets = true
+          return .variable("secret.job." + secrets.items[index].key)
+        }
+      })
   }
 
-  private func quoteForDriver(_ text: HiddenText, of service: ComposeService) -> String {
-    quote(text, of: service) { JobText.escaped(JobText.escapingTemplates($0)) }
-  }
-
-  private func writeProgram(of service: ComposeService, to config: inout JobText) throws {
+  private func writeProgram(of service: ComposeService, to config: inout JobTree) throws {
     config.set("image", service.image)
     // A deploy asks the registry again for such an image, and pins it. That also serves `daily` and its like.
     let pulls = service["pull_policy"]?.text?.isOne(of: "missing if_not_present build never") == false
@@ -129,13 +130,14 @@ extension ComposeConverter {
       if given.text != nil, words.contains(where: { $0.text.isOne(of: "&& || | ; >") }) {
         note("No shell reads this line, so its operators are plain arguments. Use sh -c.", at: given)
       }
-      if words.isEmpty, key == "entrypoint" { config.set(name, expression: "[]") }
-      config.set(name, list: secrets.hiding(words: words, owner: service.name)) { quoteForDriver($0, of: service) }
+      if words.isEmpty, key == "entrypoint" { config.set(name, term: .list([])) }
+      let hidden = secrets.hiding(words: words, owner: service.name)
+      config.set(name, terms: hidden.map { term(for: $0, of: service, isForDriver: true) })
     }
     config.set("work_dir", try service["working_dir"]?.string())
   }
 
-  private func writeOptions(of service: ComposeService, to config: inout JobText) throws {
+  private func writeOptions(of service: ComposeService, to config: inout JobTree) throws {
     // DNS has no instance whose check fails, so a container that calls itself by name needs that in its /etc/hosts.
     let called = service.check.isEmpty ? nil : names(of: service).first { service.mentions($0, inFiles: false) }
     let mode = service["network_mode"]
@@ -144,7 +146,7 @@ extension ComposeConverter {
     } else if let name = service.lastingHostName {
       config.comment(
         "Programs such as RabbitMQ keep their data under the host name, and each start is a new container.")
-      config.set("hostname", expression: name)
+      config.set("hostname", term: name)
     }
     if let mode, mode.text?.isOne(of: "host none") == true { config.set("network_mode", mode.text) }
     config.set("extra_hosts", list: service["extra_hosts"]?.hostEntries ?? [])
@@ -163,8 +165,8 @@ extension ComposeConverter {
     }
     config.set("ulimit", map: limits)
     let labels = service.labels.filter { !TraefikTags.isForTraefik($0.name) && $0.name != ComposeService.accessLabel }
-      .map { ($0.name, secrets.hiding(variable: $0.name, $0.value)) }
-    config.set("labels", map: labels) { quoteForDriver($0, of: service) }
+      .map { (name: $0.name, text: secrets.hiding(variable: $0.name, $0.value)) }
+    config.set("labels", terms: labels.map { ($0.name, term(for: $0.text, of: service, isForDriver: true)) })
     config.block("healthchecks") { $0.set("disable", if: service.disablesCheck) }
     for (target, bytes) in service.tmpfs {
       config.block("mount") { mount in
@@ -182,7 +184,7 @@ extension ComposeConverter {
   }
 
   /// Refuses the values that clients do not allow by default. With those, the task would not start.
-  private func writeRestricted(of service: ComposeService, to config: inout JobText) throws {
+  private func writeRestricted(of service: ComposeService, to config: inout JobTree) throws {
     func capability(_ text: String) -> String { String(text.lowercased().trimmingPrefix("cap_")) }
     func allowed(_ key: String, needing setting: String, _ isAllowed: (String) -> Bool) throws -> [String] {
       guard let given = service[key] else { return [] }

@@ -103,11 +103,11 @@ final class ComposeConverter {
     let builds = try images.choose()
     ComposeSources(converter: self).keep()
     ComposeRelease.chooseCanaries(among: services)
-    var groups = JobText()
+    var groups = JobTree()
     for service in services { try groups.block("group", service.name) { try writeGroup(service, to: &$0) } }
     noteTheRest()
 
-    var job = JobText()
+    var job = JobTree()
     job.block("job", project.name) { body in
       body.comment("Other jobs reach only a service that has the tag \"nomadd.allow=JOB\".")
       body.block("meta") { $0.set("nomadd_network", "closed") }
@@ -116,17 +116,20 @@ final class ComposeConverter {
     let survey = try VariableSurvey(self)
     // Compose goes on with a warning, and so does a conversion that releases nothing.
     if host.running != nil, let error = survey.mutilation { throw error }
-    let text = job.text
-    if host.running == nil { noteComposedText(in: text) }
+    if host.running == nil, job.hasDecomposedText {
+      note(
+        "A job file joins letters with their accents (NFC). To keep every byte, deploy the Compose file.",
+        at: project.root)
+    }
     let active = Set(project.services.map(\.name))
     let unpulled = services.filter { $0["build"] == nil && $0["pull_policy"]?.text == "never" }
     return ComposeConversion(
-      name: project.name, job: text, variablePath: variablePath, wiring: survey.wiring,
+      name: project.name, tree: job, variablePath: variablePath, wiring: survey.wiring,
       secrets: secrets.items.map {
         .init(name: $0.name, value: $0.value, isPassword: $0.isPassword, readers: $0.readers.sorted())
       },
       volumes: volumes.map {
-        .init(name: name(of: $0), specification: $0.specification(named: name(of: $0)).text)
+        .init(name: name(of: $0), specification: $0.specification(named: name(of: $0)))
       }, composeVolumes: composeVolumes, mounts: mounts,
       sources: Dictionary(uniqueKeysWithValues: volumes.map { ($0.label, $0.source) }),
       hosts: hosts, builds: builds, routes: routes.distinct, notes: notes.lines,
@@ -142,18 +145,6 @@ final class ComposeConverter {
       names[name(of: volume)] = declared.peek("name")?.text ?? project.name + "_" + key
     }
     return names
-  }
-
-  /// A release keeps all bytes, but the language of a job file cannot.
-  private func noteComposedText(in job: String) {
-    let texts = [job] + mountedFiles.values.flatMap { $0 ?? [] }.map(\.text)
-    guard texts.contains(where: { $0.utf8.contains { $0 >= 0xCC } && !$0.normalized.utf8.elementsEqual($0.utf8) })
-    else {
-      return
-    }
-    note(
-      "A job file joins letters with their accents (NFC). To keep every byte, deploy the Compose file.",
-      at: project.root)
   }
 
   private func noteTheRest() {

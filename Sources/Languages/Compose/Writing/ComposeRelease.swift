@@ -1,4 +1,5 @@
 import Base
+import JobFile
 import Workload
 
 /// How a service is restarted and replaced.
@@ -84,7 +85,7 @@ struct ComposeRelease {
     return isWorker && service.restart?.mode.isOne(of: "always unless-stopped any") != true
   }
 
-  func write(to group: inout JobText) throws {
+  func write(to group: inout JobTree) throws {
     let policy = service["deploy"]?["restart_policy"]
     if service.schedule != nil { return writeSingleAttempt(to: &group) }
     let isTriedOnce = service.neverRestarts || (service.isStep && service.restart == nil)
@@ -106,7 +107,7 @@ struct ComposeRelease {
         $0.set("delay", staysDown ? nil : "5s")
         $0.set("max_delay", staysDown ? nil : "1m")
         $0.set("attempts", staysDown ? 0 : nil)
-        if staysDown { $0.set("unlimited", expression: "false") }
+        if staysDown { $0.set("unlimited", term: .flag(false)) }
       }
     }
     group.comment("The first instance that fails brings the former version back.")
@@ -121,14 +122,14 @@ struct ComposeRelease {
   }
 
   /// A run that has failed may have done a part of its work, so `restart` does not apply to it.
-  private func writeSingleAttempt(to group: inout JobText) {
+  private func writeSingleAttempt(to group: inout JobTree) {
     group.block("restart") {
       $0.set("mode", "fail")
       $0.set("attempts", 0)
     }
     group.block("reschedule") {
       $0.set("attempts", 0)
-      $0.set("unlimited", expression: "false")
+      $0.set("unlimited", term: .flag(false))
     }
   }
 

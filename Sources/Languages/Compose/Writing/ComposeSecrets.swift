@@ -1,3 +1,5 @@
+import JobFile
+
 /// A text in which references to items of the job's variable stand for its secrets.
 struct HiddenText: Equatable {
   enum Piece: Equatable {
@@ -280,6 +282,6 @@ final class ComposeSecrets {
   /// The name that an item gets from its source, unless that is taken.
   static func spelled(_ source: String) -> String {
     let name = source.nameParts.joined(separator: "_").uppercased()
-    return JobText.isIdentifier(name) ? name : "SECRET_" + name
+    return JobTree.isIdentifier(name) ? name : "SECRET_" + name
   }
 }

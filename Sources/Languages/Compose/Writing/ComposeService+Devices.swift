@@ -1,9 +1,10 @@
 import Base
+import JobFile
 
 extension ComposeService {
   /// Turns `gpus` and `deploy.resources.reservations.devices` into `device` blocks.
   func writeDevices(
-    to resources: inout JobText, among services: [ComposeService], note: (String, ComposeValue) -> Void
+    to resources: inout JobTree, among services: [ComposeService], note: (String, ComposeValue) -> Void
   ) throws {
     let reserved = self["deploy"]?["resources"]?["reservations"]?["devices"]?.elements ?? []
     let requests = (self["gpus"]?.elements ?? []) + reserved
@@ -42,7 +43,7 @@ extension ComposeService {
         device.set("count", max(1, count))
         guard areUUIDs else { return }
         device.block("constraint") {
-          $0.set("attribute", expression: #""${device.ids}""#)
+          $0.set("attribute", term: .variable("device.ids"))
           $0.set("operator", "set_contains")
           $0.set("value", names.joined(separator: ","))
         }

@@ -1,5 +1,6 @@
 import Base
 import IngressRecords
+import JobFile
 import Workload
 
 /// A service of a Compose file, and what has been decided about it.
@@ -70,7 +71,7 @@ final class ComposeService {
   /// The volumes that get their first content from its image.
   var seeds: [(volume: ComposeVolume, path: String)] = []
   /// The `template` blocks of its mounted files, and the entries of `config.volumes` that put them in place.
-  var templates = JobText()
+  var templates = JobTree()
   var binds: [String] = []
   var tmpfs: [(target: String, bytes: Int?)] = []
 
@@ -164,10 +165,11 @@ final class ComposeService {
 
   var isOnHost: Bool { value["network_mode"]?.text == "host" }
 
-  /// A host name that every run of an instance has, as an expression; nil for a service that keeps no data.
-  var lastingHostName: String? {
+  /// A host name that every run of an instance has; nil for a service that keeps no data.
+  var lastingHostName: JobTree.Term? {
     guard !isOnHost, mounts.contains(where: { !$0.isReadOnly }) || !ownData.isEmpty else { return nil }
-    return "\"\(name.slug.prefix(56))\(count > 1 ? "-${NOMAD_ALLOC_INDEX}" : "")\""
+    let stem = String(name.slug.prefix(56))
+    return count > 1 ? .pieces([.literal(stem + "-"), .variable("NOMAD_ALLOC_INDEX")]) : .text(stem)
   }
 
   /// Whether a host name is a word of its settings.

@@ -1,4 +1,5 @@
 import Base
+import JobFile
 
 /// A named volume or a folder with data, as a dynamic host volume.
 final class ComposeVolume {
@@ -22,10 +23,10 @@ final class ComposeVolume {
 
   var accessMode: String { writers > 1 ? "single-node-multi-writer" : "single-node-single-writer" }
 
-  /// The text for `volume create`.
-  func specification(named name: String) -> JobText {
+  /// The file for `volume create`.
+  func specification(named name: String) -> JobTree {
     let users = users.sorted { $0.position < $1.position }
-    var body = JobText()
+    var body = JobTree()
     body.comment("A directory on one host, for \(users.map(\.name).joined(separator: ", ")). It outlives the job.")
     body.set("type", "host")
     body.set("name", name)

@@ -1,3 +1,5 @@
+import JobFile
+
 /// Whether a variable, an option or a parameter holds a secret, which mostly its name tells.
 enum SecretNames {
   /// Words that name a secret only when they stand alone, as in `DB_PW`.
@@ -45,7 +47,7 @@ enum SecretNames {
       aws azure google cloudsdk nomad nomadd
       """
     let credentials = "token password passwd pass passphrase pw secret key apikey dsn"
-    guard JobText.isIdentifier(name), let first = name.nameParts.first, let last = name.nameParts.last else {
+    guard JobTree.isIdentifier(name), let first = name.nameParts.first, let last = name.nameParts.last else {
       return false
     }
     return last.isOne(of: credentials) && !first.isOne(of: owners)

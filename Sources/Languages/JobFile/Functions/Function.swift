@@ -53,8 +53,6 @@ struct FunctionEnvironment: Sendable {
   /// `nil` for untrusted job files.
   var files: JobFileSystem?
   var random: RandomSource
-  /// See `JobFileRequest.keepsBytes`.
-  var keepsBytes = false
   /// The cost of a call beyond the size of its result, in evaluator steps.
   var cost = 0
 

@@ -8,7 +8,7 @@ extension Function {
       guard let text = String(validating: try read(path, files(environment)), as: UTF8.self) else {
         throw .call("\(path) is not UTF-8 text; read it with filebase64()")
       }
-      return .string(text.normalized(unless: environment.keepsBytes))
+      return .string(text.normalized)
     },
     "filebase64": pathFunction("path") { path, files throws(FunctionError) in
       let bytes = try read(path, files)
@@ -26,8 +26,7 @@ extension Function {
       let files = try files(environment)
       let pattern = values[1].text
       let found = files.list(expanded(values[0].text, files)).filter { PathText.matches($0, pattern) }
-      let keepsBytes = environment.keepsBytes
-      return .set(of: found.map { .string($0.normalized(unless: keepsBytes)) }, type: .string)
+      return .set(of: found.map { .string($0.normalized) }, type: .string)
     },
     "basename": pathFunction("path") { path, _ in .string(PathText.base(path)) },
     "dirname": pathFunction("path") { path, _ in .string(PathText.directory(path)) },

@@ -27,9 +27,6 @@ public struct JobFileRequest: Sendable {
   public var isStrict = true
   /// `nil` for untrusted job files, which makes file and path functions fail.
   public var files: JobFileSystem?
-  /// Whether literal strings, the texts of files and their names stay as they are. The language composes them (NFC),
-  /// which is wrong for a job that was converted from a file of another kind.
-  public var keepsBytes = false
   /// For `uuidv4` and `bcrypt`.
   public var random: RandomSource
 
@@ -53,11 +50,10 @@ public struct JobFileRequest: Sendable {
   }
 
   private func job() throws(JobFileError) -> (job: JSONObject, ignoredKeys: [String]) {
-    var source = SourceText(name: name, bytes: bytes)
-    source.keepsBytes = keepsBytes
+    let source = SourceText(name: name, bytes: bytes)
     let (body, errors) = Body.document(source)
     guard errors.isEmpty else { throw JobFileError(errors, showsFirstOnly: true) }
-    let functions = FunctionEnvironment(files: files, random: random, keepsBytes: keepsBytes)
+    let functions = FunctionEnvironment(files: files, random: random)
     var decoder = JobDecoder(evaluator: Evaluator(source: source, environment: functions))
 
     func throwIfFailed(_ decoder: JobDecoder, _ more: [SourceDiagnostic] = []) throws(JobFileError) {

@@ -7,7 +7,7 @@ struct SourceText: Sendable {
 
   let name: String
   let bytes: [UInt8]
-  /// See `JobFileRequest.keepsBytes`.
+  /// Whether its strings stay as they are. A job file composes them (NFC).
   var keepsBytes = false
   /// The position of the first byte, for a string that is part of a larger document.
   private let firstLine: Int

@@ -6,8 +6,6 @@ import JobFile
 /// The machine that an application is read from. A test gives it files that are in memory.
 struct Workplace {
   var host: ComposeHost
-  /// Parses a converted job, which reads the mounted files.
-  var parse: (String) throws -> JSONObject
   var identity = CheckoutIdentity()
   /// The name of the token; empty without ACLs.
   var token = ""
@@ -28,18 +26,6 @@ struct Workplace {
 
   /// The name under which it owns files; see `FileClaims`.
   var claimant: String { isPipeline ? "pipeline" : identity.place }
-}
-
-extension JobFileSystem {
-  /// See `Workplace.parse`.
-  func parse(converted text: String) throws -> JSONObject {
-    var request = JobFileRequest(name: "job", bytes: Array(text.utf8), random: RandomSource(seed: 0))
-    (request.files, request.keepsBytes) = (self, true)
-    switch request.parse() {
-    case .failure(let error): throw ClientError(text: error.commandText(file: "the converted job"))
-    case .success(let job): return job
-    }
-  }
 }
 
 /// A job with everything that it needs, as a checkout describes it in view of what runs.
@@ -77,10 +63,10 @@ struct Application {
   private(set) var mounts: [ComposeMount] = []
   /// See `ComposeConversion.sources`.
   private(set) var sources: [String: String] = [:]
-  /// The texts for `volume create`, each with a name for messages.
-  var volumeFiles: [(name: String, bytes: [UInt8])] = []
+  /// The files for `volume create`, each with a name for messages.
+  var volumeFiles: [(name: String, content: JSONValue)] = []
   /// The volume files beside a Compose file, whose settings go into those of `volumeFiles`.
-  var volumeAmendments: [(name: String, bytes: [UInt8])] = []
+  var volumeAmendments: [(name: String, content: JSONValue)] = []
   var builds: [ImageBuild] = []
   var notes: [String] = []
   /// The files that were read, and those of them that are outside the folder.
@@ -185,8 +171,7 @@ struct Application {
       return stored.item(for: name, value: value, isRemembered: isRemembered)
     }
     let conversion = try ComposeConversion.convert(given, name: running.name, hosts: hosts ?? [], on: host)
-    submitted.job = try workplace.parse(conversion.job)
-    take(conversion)
+    try take(conversion)
     secretFiles += workplace.secretFiles
     let values = Set(conversion.secrets.map(\.value))
     let texts = local.merging(recalled) { own, _ in own }
@@ -219,7 +204,15 @@ struct Application {
     origin.inputsNumber = inputs.uncommitted.number
   }
 
-  private mutating func take(_ conversion: ComposeConversion) {
+  private mutating func take(_ conversion: ComposeConversion) throws {
+    do throws(JobFileError) {
+      submitted.job = try conversion.tree.job()
+      volumeFiles = try conversion.volumes.map { volume throws(JobFileError) in
+        (volume.name, try volume.specification.content())
+      }
+    } catch {
+      throw ClientError(text: "the Compose file gives no valid job: " + error.text)
+    }
     (notes, files, outsideFiles) = (conversion.notes, conversion.files, conversion.outsideFiles)
     (inactiveServices, secretFiles) = (conversion.inactiveServices, conversion.secretFiles)
     localImages = conversion.localImages
@@ -230,7 +223,6 @@ struct Application {
         passwords: $0.environment.isEmpty && !$0.arguments.contains("--secret")
           ? [] : Array($0.environment.values) + passwords)
     }
-    volumeFiles = conversion.volumes.map { ($0.name, Array($0.specification.utf8)) }
     (inputs.hosts, origin.hosts, mounts) = (conversion.hosts, conversion.hosts, conversion.mounts)
     origin.mounts = Set(mounts)
     sources = conversion.sources

@@ -30,11 +30,11 @@ struct ApplicationVolumes {
       }
     }
     instances = live.filter(hasWritten) + live.filter { !hasWritten($0) }
-    for (name, bytes) in application.volumeFiles {
-      if let volume = try Self.read(bytes, file: name) { specifications[volume.json.text("Name")] = volume }
+    for (name, content) in application.volumeFiles {
+      if let volume = try Self.read(content, file: name) { specifications[volume.json.text("Name")] = volume }
     }
-    for (name, bytes) in application.volumeAmendments {
-      if let volume = try Self.read(bytes, file: name) { amend(with: volume, file: name, application.job) }
+    for (name, content) in application.volumeAmendments {
+      if let volume = try Self.read(content, file: name) { amend(with: volume, file: name, application.job) }
     }
     try plan(for: application.job, replacing: running.current, hasRun: running.hasRun)
     changes += application.volumeChanges
@@ -43,9 +43,8 @@ struct ApplicationVolumes {
   private func exists(_ name: String) -> Bool { existing.contains { $0.name == name } }
 
   /// Takes a file of `volume create`. Those of CSI volumes are left to that command.
-  private static func read(_ bytes: [UInt8], file: String) throws -> RequestBody<VolumeField>? {
+  private static func read(_ content: JSONValue, file: String) throws -> RequestBody<VolumeField>? {
     do throws(SpecificationFile.Failure) {
-      let content = try SpecificationFile.content(bytes, name: file, isJSON: SpecificationFile.looksLikeJSON(bytes))
       return content.text("type") == "host" ? try VolumeCommands.hostVolume(content) : nil
     } catch {
       throw ClientError(text: "\(file): \(error.text)")

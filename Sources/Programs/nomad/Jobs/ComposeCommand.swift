@@ -24,7 +24,7 @@ enum ComposeCommand {
     let file = call.arguments.first ?? conversion.name + ".nomad.hcl"
     guard !call.system.exists(file) else { return call.fail("Nothing was written, because \(file) exists.") }
     do throws(SystemError) {
-      try writeFile(call.system.absolute(file), Array(conversion.job.utf8), mode: 0o644)
+      try writeFile(call.system.absolute(file), Array(conversion.tree.text.utf8), mode: 0o644)
     } catch {
       return call.fail("Failed to write \(file.goQuoted): \(error.text)")
     }
