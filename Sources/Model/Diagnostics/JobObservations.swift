@@ -399,6 +399,11 @@ final class JobObservations {
     row.services = services
     row.services.sort { $0.name < $1.name }
     row.nextAt = job.details?.nextLaunch?.unixMilliseconds ?? 0
+    for (group, times, _) in job.details?.schedules ?? [] {
+      guard let next = times.next(after: now.wall) else { continue }
+      row.nextRuns[group] = next.text
+      now.expectChange(in: next.time - now.wall)
+    }
     for group in groups {
       row.running += group.running
       row.starting += group.starting

@@ -179,6 +179,8 @@ extension Overview {
     public var runs: [Run] = []
     /// The next periodic launch.
     public var nextAt: Int64 = 0
+    /// By group with a schedule, its next time in the schedule's zone.
+    public var nextRuns: NameMap<String> = [:]
     /// The Raft index of the last change to the job, a child, or one of their allocations, evaluations and deployments.
     public var index: UInt64 = 0
 
@@ -215,6 +217,7 @@ extension Overview {
       field("IsCompose", &isCompose)
       field("Runs", &runs)
       field("NextAt", &nextAt)
+      field("NextRuns", &nextRuns, .omitEmpty)
       field("Index", &index)
     }
   }

@@ -79,7 +79,7 @@ public struct TimelineScan: Sendable {
 
   // MARK: Instances
 
-  /// Adds the crashes of an allocation, and its end if it is a run that has succeeded.
+  /// Adds the crashes of an allocation, and its end if it is a run that has succeeded, or any run of a schedule.
   public mutating func add(_ allocation: Allocation) {
     guard let job = allocation.job else { return }
     for (problem, formerExit) in TaskProblem.allFailures(in: allocation) {
@@ -97,10 +97,24 @@ public struct TimelineScan: Sendable {
       request.until = entry.at + 250
       crashes.append((entry, request))
     }
+    if job.scheduledGroup != nil { return add(scheduledRun: allocation, of: job) }
     guard job.type.runsToCompletion, allocation.clientStatus == .complete, allocation.desiredStatus == .run,
       !allocation.wasStoppedByDeadline, let end = allocation.taskStates().values.map(\.finishedAt.wall).max()
     else { return }
     entries.append(TimelineEntry(.run, "finished", allocation, of: job, at: end))
+  }
+
+  /// The entry has the time of the run's start. One that could not start has only its failure.
+  private mutating func add(scheduledRun allocation: Allocation, of job: Job) {
+    let states = allocation.taskStates()
+    guard [.complete, .failed].contains(allocation.clientStatus),
+      let task = states[allocation.groupName] ?? states.values.max(by: { $0.finishedAt.wall < $1.finishedAt.wall }),
+      !task.startedAt.isZero,
+      let exit = (try? task.events.decoded())?.last(where: { $0.type == TaskEventType.terminated })
+    else { return }
+    let seconds = max(0, exit.time.unixSeconds - task.startedAt.wall.unixSeconds)
+    let text = "finished after \(GoDuration.text(.seconds(seconds))) with exit code \(exit.details["exit_code"] ?? "0")"
+    entries.append(TimelineEntry(.run, text, allocation, of: job, at: task.startedAt.wall))
   }
 
   /// Adds that an allocation has taken the place of another, unless only a release is the reason. `node` is that of

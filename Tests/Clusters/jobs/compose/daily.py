@@ -55,7 +55,10 @@ def a_run_has_the_release_with_its_secrets_volumes_and_names(host):
     expect(runs(host), ["a page 14"])
     expect_in(host.run("nomad logs shop nightly"), "a page 14")
     expect_in(host.run("nomad logs shop"), "a page 14")
-    eventually(lambda: expect_in(host.run("nomad history shop nightly"), "shop.nightly finished"))
+    eventually(lambda: expect_in(host.run("nomad history shop nightly"), "shop.nightly finished after ",
+                                 "s with exit code 0"))
+    (row,) = (each for each in host.api("/v1/overview")["Jobs"] if each["ID"] == "shop")
+    expect(row["NextRuns"]["nightly"][4:], "-02-29T00:00:00+01:00")
     expect_in(host.run("nomad scale shop nightly=2", 1), "count must be 0")
     expect_in(host.run("nomad status shop"), f"scheduled: {NEVER}, next at ", "-02-29T00:00:00+01:00")
     expect_in(host.run("nomad exec -new shop nightly true", 1), "nomad restart shop nightly")
@@ -77,6 +80,7 @@ def a_run_never_gets_the_service_of_another_application(host):
 def a_failed_run_is_a_problem_and_is_not_repeated(host):
     deploy(host, "b", rest="exit 3")
     expect_in(host.run("nomad job periodic force shop nightly", 1), "code 3")
+    eventually(lambda: expect_in(host.run("nomad history shop nightly"), "s with exit code 3"))
     host.run("nomad system gc")
     expect_in(host.run("nomad status"), "The last run of nightly failed", "code 3", "periodic force shop nightly")
     host.run("nomad rollback shop")

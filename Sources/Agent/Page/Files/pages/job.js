@@ -73,6 +73,8 @@ function groupTable(job) {
   const total = (group, name) => sum(group.Tasks, task => task.Resources?.[name] ?? 0);
   const image = group => String(group.Tasks.find(task => task.Name === group.Name)?.Config?.image ?? '');
   const schedule = group => group.Meta?.nomadd_schedule;
+  const times = jobRow(job)?.NextRuns ?? {};
+  const nextRun = ({Name}) => Object.hasOwn(times, Name) && h('small', `next at ${times[Name]}`);
   const scales = !job.Stop && !job.ParentID && !isParent(job) && ['service', 'batch'].includes(job.Type);
   return table('Groups', job.TaskGroups, [
     {title: isCompose(job) ? 'Service' : 'Group', cell: group => h('strong', group.Name)},
@@ -81,7 +83,7 @@ function groupTable(job) {
     {title: 'CPU each', class: 'number', cell: group => megahertz(total(group, 'CPU'))},
     {title: 'Memory each', class: 'number', cell: group => megabytes(total(group, 'MemoryMB'))},
     {title: 'Instances', class: 'number', cell: group => job.Type.startsWith('sys') ? 'every host'
-      : schedule(group) ? ['at ', h('code', schedule(group))] : number(group.Count)},
+      : schedule(group) ? ['at ', h('code', schedule(group)), nextRun(group)] : number(group.Count)},
     scales && {title: '', class: 'end', cell: group =>
       actionButton(schedule(group) ? actions.runNow(job, group.Name) : actions.scaleGroup(job, group))},
   ], {key: group => group.Name});
