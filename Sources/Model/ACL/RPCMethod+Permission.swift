@@ -85,7 +85,7 @@ extension RPCMethod {
     case .jobDispatch: .namespace([.dispatchJob])
     case .periodicForce: .namespace([.submitJob, .dispatchJob, .forcePeriodicJob])
     case .jobScale: .namespace([.submitJob, .scaleJob])
-    case .nomaddPlanRestart: .namespace([.readJob])
+    case .nomaddPlanRestart, .nomaddJobRisks: .namespace([.readJob])
     // With these rights, `job restart -reschedule` replaces the same allocations one by one.
     case .nomaddRestartJob, .nomaddSpreadJob: .allOf([.namespace([.allocLifecycle]), .namespace([.readJob])])
     case .jobScaleStatus: .namespace([.readJob, .readJobScaling])

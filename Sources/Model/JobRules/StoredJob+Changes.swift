@@ -62,6 +62,8 @@ public struct ScalingRequest: Record, Sendable {
   public var modifyIndex: UInt64 = 0
   /// For Nomad Enterprise.
   public var overridesPolicies = false
+  /// nomadd only: the `JobRisk.name` of each loss that the caller accepts.
+  public var consent: [String] = []
 
   public init() {}
 
@@ -71,6 +73,7 @@ public struct ScalingRequest: Record, Sendable {
     field("Error", &isError)
     field("JobID", &jobID)
     field("JobModifyIndex", &modifyIndex)
+    field("Lose", &consent, .sparse)
     field("Message", &message)
     field("Meta", &meta)
     field("PolicyOverride", &overridesPolicies)

@@ -254,6 +254,8 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   /// A nomadd extension: the dry run of a job's rolling restart, and the restart itself.
   case nomaddPlanRestart = "Nomadd.PlanRestart"
   case nomaddRestartJob = "Nomadd.RestartJob"
+  /// A nomadd extension: what a revert or a scaling of a job would endanger.
+  case nomaddJobRisks = "Nomadd.JobRisks"
   /// A nomadd extension: reboots of hosts, and one step in moving a job's instances apart.
   case nomaddReboot = "Nomadd.Reboot"
   case nomaddRebootStatus = "Nomadd.RebootStatus"

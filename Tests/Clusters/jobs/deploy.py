@@ -286,7 +286,9 @@ def a_deployer_gets_the_url_and_keeps_it(site):
     site.host.run("nomad ingress init -email you@example.com -domain example.com -acme-server https://127.0.0.1:1/dir")
     for command in ("nomad deploy -host shop.example.com", "nomad deploy"):
         expect_in(site.run(command), "https://shop.example.com")
-    site.run("nomad deploy -detach -host wrong.example.com -lose shop.example.com; nomad job revert shop")
+    site.run("nomad deploy -detach -host wrong.example.com -lose shop.example.com")
+    expect_in(site.run("nomad job revert shop </dev/null", 1), "-lose wrong.example.com")
+    site.run("nomad job revert -lose wrong.example.com shop")
     expect_in(site.run("nomad deploy"), "nothing has changed", "https://shop.example.com")
     expect_in(site.run("nomad deploy -name copy -host shop.example.com", 1), "the job shop has the route")
 

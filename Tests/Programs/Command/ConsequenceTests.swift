@@ -143,22 +143,12 @@ import Testing
     #expect(!agent.errors.contains("-type host"))
   }
 
-  @Test func `a revert tells of canaries and counts, and can skip the canaries`() throws {
+  @Test func `a revert skips canaries only where the servers can`() throws {
     agent.answers["/v1/jobs?per_page=20&prefix=web"] = [["ID": "web", "Namespace": "default"]]
-    agent.answers["/v1/job/web/deployments"] = [["JobVersion": 0, "Status": "failed"]]
-    agent.answers["/v1/job/web/versions"] = try json(
-      """
-      {"Versions": [{"Version": 1, "JobModifyIndex": 7, "TaskGroups": [{"Name": "app", "Count": 4}, {"Name": "db"}]},
-        {"ID": "web", "Version": 0, "TaskGroups": [{"Name": "app", "Count": 3, "Update": {"Canary": 1}}]}]}
-      """)
-    agent.run("job revert web 0")
-    for part in ["version 0 failed", "from 4 to 3", "Version 0 has no db", "until you run 'nomad job promote web'"] {
-      #expect(agent.errors.contains(part))
-    }
-    agent.run("job revert -skip-canary web 0")
-    let body = try #require(agent.writes.first?.body)
-    #expect(body["Job"]?.rows("TaskGroups").first?["Update"]?["Canary"]?.integer == 0)
-    #expect(body.integer("JobModifyIndex") == 7 && !agent.errors.contains("promote"))
+    #expect(agent.run("job revert -skip-canary web 0") == 0 && agent.writes.first?.body["SkipCanaries"] == true)
+    agent.respond = { $0.target.contains("/risks") ? HTTPResponse(status: 404, headers: [], body: []) : nil }
+    #expect(agent.run("job revert -skip-canary web 0") == 1 && agent.writes.isEmpty)
+    #expect(agent.run("job revert web 0") == 0 && agent.errors.isEmpty)
   }
 
   /// Makes `db` the only job, with these further members.
@@ -170,13 +160,13 @@ import Testing
   }
 
   @Test(arguments: [false, true])
-  func `scaling asks before a volume gets a second writer`(isReadOnly: Bool) throws {
-    let volumes = #""Volumes": {"v": {"Source": "pgdata", "ReadOnly": \#(isReadOnly)}}"#
-    try store(job: #""TaskGroups": [{"Name": "main", "Count": 1, \#(volumes)}]"#)
+  func `scaling asks a person if the servers see a risk`(isSafe: Bool) throws {
+    try store(job: #""TaskGroups": [{"Name": "main", "Count": 1}]"#)
     agent.answers["/v1/job/db/scale"] = ["TaskGroups": ["main": ["Desired": 1]]]
+    agent.answers["/v1/job/db/risks?count=2&group=main"] = isSafe ? [] : [["Severity": "notice", "Text": "It waits"]]
     agent.run("job scale -detach db 2", typed: "n")
-    #expect(agent.errors.contains("all write to the volume pgdata") != isReadOnly)
-    #expect(agent.writes.isEmpty != isReadOnly)
+    #expect(agent.errors.contains("Warning: It waits.") != isSafe, "\(agent.requests)")
+    #expect(agent.writes.isEmpty != isSafe)
     #expect(agent.run("job scale -detach -yes db 2", typed: "n") == 0 && agent.writes.count == 1)
   }
 

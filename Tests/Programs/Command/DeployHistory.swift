@@ -2,7 +2,7 @@ import Archive
 import Base
 import Compose
 import HTTP
-import JobFile
+import IngressRecords
 import Testing
 
 @testable import nomad
@@ -46,12 +46,6 @@ struct ApplicationDesign {
   }
 }
 
-/// Parsing is a third of a plan's time, and most jobs come again.
-final class ParsedJobs {
-  /// By the files that they may read, and by their text.
-  var jobs: [[String: String]: [String: JSONObject]] = [:]
-}
-
 /// A folder from which somebody deploys.
 struct ModelCheckout {
   var place: String
@@ -69,11 +63,10 @@ struct ModelCheckout {
   /// In the histories only the owner has a live mode.
   func hasSet(mode: String) -> Bool { key != nil && place == (mode == "dev" ? "colleague" : "owner") }
 
-  func workplace(_ design: ApplicationDesign, parsed: ParsedJobs = ParsedJobs()) -> Workplace {
+  func workplace(_ design: ApplicationDesign) -> Workplace {
     var texts = ignored.merging(committed) { $1 }.merging(["compose.yaml": design.yaml]) { own, _ in own }
     if let key { texts[".env"] = "API_KEY=\(key)\nMODE=\(mode)\n" }
     let files = Dictionary(uniqueKeysWithValues: texts.map { ("/shop/" + $0, Array($1.utf8)) })
-    @Sendable func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : "/shop/" + path }
     @Sendable func below(_ path: String) -> [String] {
       files.keys.filter { $0.hasPrefix(path + "/") }.map { String($0.dropFirst(path.count + 1)) }
     }
@@ -81,14 +74,7 @@ struct ModelCheckout {
       if let bytes = files[path] { return .file(bytes: bytes.count, isExecutable: false) }
       return below(path).isEmpty ? .missing : .folder(names: below(path))
     }
-    let system = JobFileSystem(
-      currentDirectory: "/shop", homeDirectory: "/",
-      read: { files[absolute($0)].map { .success($0) } ?? .failure(.missing) }, list: { below(absolute($0)) })
-    var workplace = Workplace(host: ComposeHost(directory: "/shop", environment: shell, entry: entry) { files[$0] }) {
-      let job = try parsed.jobs[ignored]?[$0] ?? system.parse(converted: $0)
-      parsed.jobs[ignored, default: [:]][$0] = job
-      return job
-    }
+    var workplace = Workplace(host: ComposeHost(directory: "/shop", environment: shell, entry: entry) { files[$0] })
     workplace.identity = CheckoutIdentity(repository: repository, place: place)
     workplace.tracked = { _ in committed.mapValues { _ in true }.merging(["compose.yaml": true]) { $1 } }
     (workplace.files, workplace.newSalt) = (ModelFiles(files: files), place)
@@ -139,7 +125,6 @@ struct ModelCluster {
   var secrets: [String: String] = [:]
   /// By their references, the packs of the bundles that have been pushed.
   var store: [String: String] = [:]
-  let parsed = ParsedJobs()
   var bug: RunningApplication.PlantedBug?
 
   func plan(_ design: ApplicationDesign, from checkout: ModelCheckout, hosts: [String]? = nil, copy: [String] = [])
@@ -150,9 +135,12 @@ struct ModelCluster {
       variables: "", record: ApplicationRecord(GuardedVariable(path: "", items: record)),
       variable: GuardedVariable(path: "", items: secrets))
     running.plantedBug = bug
-    let application = try Application(at: checkout.workplace(design, parsed: parsed), hosts: hosts, running, copy: copy)
+    let application = try Application(at: checkout.workplace(design), hosts: hosts, running, copy: copy)
     let isSame = versions.first?.job.json["TaskGroups"] == application.job.json["TaskGroups"]
-    return DeployPlan(application, running, diff: DiffView(json: ["Type": isSame ? "None" : "Edited"]))
+    // This stands for the servers' judge.
+    let names = [running.current, application.job].map { Set(($0?.routeTags ?? []).flatMap(TraefikTags.hostNames)) }
+    let judged = names[0].subtracting(names[1]).sorted().map { DeployLoss(name: $0, text: "it is not served") }
+    return DeployPlan(application, running, diff: DiffView(json: ["Type": isSame ? "None" : "Edited"]), judged: judged)
   }
 
   /// Carries out the first `count` steps.

@@ -101,12 +101,6 @@ import Testing
     #expect(try losses(data, Mount(source: "pages", target: "/database"), Mount(source: "data", target: "/too")) == [])
   }
 
-  @Test func `a service without instances serves no name`() throws {
-    var laptop = owner
-    laptop.committed = ["compose.override.yaml": "services: {web: {scale: 0}}"]
-    #expect(try cluster(design([])).plan(design([]), from: laptop).losses.map(\.name) == ["shop.test"])
-  }
-
   @Test func `the record stays within a variable, however large the files of earlier releases are`() throws {
     var (cluster, laptop) = (try cluster(design([])), owner)
     for number in 1...4 {
@@ -195,6 +189,7 @@ import Testing
     let folder = try DeployedFolder(["shop/compose.yaml": "services: {web: {image: 'i0', expose: [80]}}"])
     let version = try cluster(design([])).versions[0].job.json
     folder.agent.answers["/v1/job/shop/versions"] = ["Versions": [version]]
+    folder.risks = [["Name": "shop.test", "Severity": "loss", "Text": "shop.test would no longer be served"]]
     func registers() -> Bool { folder.agent.writes.contains { $0.target != "/v1/images/resolve" } }
     #expect(folder.deploy("-detach -host other.test -lose other.test -force") == 1 && !registers())
     #expect(folder.agent.errors.hasSuffix("to accept that, add -lose shop.test\n"), "\(folder.agent.errors)")
@@ -203,5 +198,8 @@ import Testing
     let json = try JSONValue(parsing: Array(folder.agent.output.utf8))
     #expect(json.rows("Losses").map { $0.text("Name") } == ["shop.test"] && json.texts("Files") == ["compose.yaml"])
     #expect(folder.deploy("-detach -host other.test -lose shop.test") == 0 && registers())
+    #expect(folder.agent.writes.contains { $0.body.texts("Lose").contains("shop.test") })
+    folder.risks = [["Severity": "refusal", "Text": "the moon is full"]]
+    #expect(folder.deploy("-detach -yes -host other.test") == 1 && !registers())
   }
 }

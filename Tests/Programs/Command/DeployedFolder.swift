@@ -7,12 +7,17 @@ final class DeployedFolder {
   let agent = ScriptedAgent([:])
   /// The bodies of all requests.
   private(set) var sent = ""
+  /// What the servers find in each plan.
+  var risks: JSONValue?
 
   /// The paths of `files` start at `root`.
   init(_ files: [String: String]) throws {
     for (path, text) in files { try write(Array(text.utf8), to: path) }
     agent.respond = { [unowned self] request in
       sent += String(decoding: request.body ?? [], as: UTF8.self)
+      if let risks, request.target.contains("/plan") {
+        return HTTPResponse(status: 200, headers: [], body: Array(JSONValue.object(["Risks": risks]).text().utf8))
+      }
       let isUnknown = request.target.hasPrefix("/v1/var/") && agent.answers[request.target] == nil
       return request.method == "GET" && isUnknown ? HTTPResponse(status: 404) : nil
     }

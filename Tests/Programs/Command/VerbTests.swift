@@ -154,18 +154,6 @@ import Testing
     check("maintenance:on", .answers("\n      - traefik.http.routers.page.rule=Host(`b.test`)\n"))
   }
 
-  @Test func `a rollback names the domains that it drops`() {
-    func version(_ number: Int64, _ rule: String) -> JSONValue {
-      let route: JSONValue = ["Tags": ["traefik.enable=true", .string("traefik.http.routers.r.rule=" + rule)]]
-      return ["ID": "shop", "Version": .integer(number), "TaskGroups": [["Name": "web", "Services": [route]]]]
-    }
-    let versions: JSONValue = [version(2, "Host(`a.test`) || Host(`b.test`)"), version(1, "Host(`a.test`)")]
-    agent.answers["/v1/job/shop/versions"] = ["Versions": versions]
-    agent.answers["/v1/job/shop/deployments"] = []
-    check("rollback 1", .asks("/v1/job/shop/revert"))
-    #expect(agent.errors.contains("Version 1 does not serve b.test.") && !agent.errors.contains("a.test"))
-  }
-
   @Test func `some of their spellings just work`() {
     agent.answers["/v1/job/shop/versions?diffs=false"] = ["Versions": []]
     check("rollback v1", .asks("/v1/job/shop/revert", #""JobVersion":1"#))
@@ -267,28 +255,24 @@ import Testing
     #expect(agent.run("") == 0 && agent.output == names, "\(agent.requests)")
   }
 
-  private func blog(version: Int64, count: Int64, mode: String) -> JSONValue {
-    let group: JSONValue = [
-      "Name": "app", "Count": .integer(count), "Tasks": [["Name": "app"]],
-      "Volumes": ["data": ["Type": "host", "Source": "data", "AccessMode": .string(mode)]],
-    ]
-    return ["ID": "blog", "Type": "service", "Version": .integer(version), "TaskGroups": [group]]
-  }
-
+  /// The command has never heard of these risks.
   @Test(arguments: [
-    ("scale -detach blog app=2", 1, "", Outcome.answers("several instances can write")),
-    ("scale -detach blog app=2", 0, "single-node-writer", .answers("several instances can write")),
-    ("scale -detach blog app=2", 1, "single-node-multi-writer", .asks("/blog/scale", #""Count":2"#)),
-    ("scale -detach blog app=3", 2, "", .asks("/blog/scale", #""Count":3"#)),
-    ("job scale -detach blog 2", 1, "", .asks("/blog/scale", #""Count":2"#)),
-    ("rollback -detach blog 0", 1, "", .answers("'nomad job revert blog 0'")),
-    ("rollback -detach blog 0", 1, "single-node-multi-writer", .asks("/blog/revert")),
-    ("rollback -detach blog 0", 3, "", .asks("/blog/revert")), ("job revert blog 0", 1, "", .asks("/blog/revert")),
+    ("scale -detach blog app=2", "refusal", Outcome.answers("because the moon is full")),
+    ("scale -detach -yes blog app=2", "refusal", .answers("because the moon is full")),
+    ("scale -detach blog app=2", "notice", .asks("/blog/scale", #""Count":2"#)),
+    ("job scale -detach blog 2", "refusal", .asks("/blog/scale", #""Count":2"#)),
+    ("rollback -detach blog 0", "refusal", .answers("because the moon is full")),
+    ("rollback -detach blog 0", "loss", .answers("-lose moon")),
+    ("rollback -detach blog 0", "unheard-of", .answers("-lose moon")),
+    ("rollback -detach -lose sun blog 0", "loss", .answers("-lose moon")),
+    ("rollback -detach -lose moon blog 0", "loss", .asks("/blog/revert", #""Lose":["moon"]"#)),
+    ("rollback -detach blog 0", "notice", .asks("/blog/revert")), ("job revert blog 0", "loss", .asks("/blog/revert")),
   ])
-  func `no everyday command adds an undeclared writer`(line: String, count: Int64, mode: String, outcome: Outcome) {
-    let current = blog(version: 1, count: count, mode: mode)
-    agent.answers["/v1/job/blog"] = current
-    agent.answers["/v1/job/blog/versions"] = ["Versions": [current, blog(version: 0, count: 2, mode: mode)]]
+  func `an everyday command does what the servers' risks demand`(line: String, severity: String, outcome: Outcome) {
+    let risks: JSONValue = [["Name": "moon", "Severity": .string(severity), "Text": "the moon is full"]]
+    agent.respond = {
+      $0.target.contains("/risks") ? HTTPResponse(status: 200, headers: [], body: Array(risks.text().utf8)) : nil
+    }
     check(line, outcome)
   }
 

@@ -10,6 +10,7 @@ import Workload
   private struct NoNeeds: ReleaseNeeds {
     func keepers(of group: JobGroup, in job: Job) -> [RecordID<NodeProfile>] { [] }
     func preparedNodes(of deployment: DeploymentID) -> [String: RecordID<NodeProfile>]? { nil }
+    func takesSnapshot(before job: Job) -> Bool { false }
     func earlierWork(than job: Job) -> String? { nil }
     func missingSecret(of group: JobGroup, in job: Job) -> String? { nil }
     func images(of group: JobGroup, in job: Job, on node: RecordID<NodeProfile>) -> [TaskImage] { [] }

@@ -155,7 +155,7 @@ enum FieldGuard: CaseIterable {
       JobUIConfig Description
       JobUILink Label Url
       JobVersionTag Name Description
-      JobRelease Commit Inputs Kind
+      JobRelease Commit Inputs Kind Snapshot
       MultiregionStrategy OnFailure
       UpdateStrategy HealthCheck
       MigrateStrategy HealthCheck

@@ -78,6 +78,7 @@ import Workload
     var image = TaskImage()
     (image.group, image.task, image.driver, image.image, image.instances) = ("web", "t", "docker", "web:2", 1)
     image.password = password
+    image.refusesStale = true
     let node = try NodeID(id(node)).record
     let id = try #require(deployment?.id)
     server.drive { machine, _, effects in

@@ -31,6 +31,9 @@ extension APIRequest {
       "Starts a child of a periodic job now."),
     Route(.write, "/v1/job/*id/revert", .rpc(.jobRevert, revert), "Goes back to an earlier version."),
     Route(
+      .get, "/v1/job/*id/risks", .rpc(.nomaddJobRisks, risks),
+      "Lists the risks of a revert to `version`, or of a `group`'s new `count` (nomadd only)."),
+    Route(
       .get, "/v1/job/*id/rolling-restart", .rpc(.nomaddPlanRestart, planRestart),
       "Reports the impact of a rolling restart (nomadd only)."),
     Route(
@@ -90,6 +93,16 @@ extension APIRequest {
     request.baseTag = text("diff_tag")
     request.wantsReleases = try flag("releases")
     return try read(.wholeRequiring(.versions, Shapes.versions, .all, missing: "job versions not found"), request)
+  }
+
+  private func risks() throws(APIFailure) -> RouteAction {
+    var request = JobRiskQuery()
+    request.jobID = id
+    request.version = try value("version", status: 400)
+    request.skipsCanaries = try flag("skip_canaries", status: 400)
+    request.group = text("group")
+    request.count = Int64(try value("count", status: 400) as Int? ?? 0)
+    return try read(.member(.plan, .any, .all, missing: "job not found"), request)
   }
 
   private func submission() throws(APIFailure) -> RouteAction {

@@ -56,6 +56,8 @@ struct DockerConfig {
   /// The values of the keys in `textKeys`. `flags` has the `flagKeys` that are true, and `numbers` the numeric keys.
   var texts: NameMap<String> = [:]
   var flags: Set<String> = []
+  /// See `TaskImage.refusesStale`.
+  var refusesStaleImage: Bool = false
   var numbers: NameMap<Int64> = [:]
   var user = ""
   var password = ""

@@ -91,6 +91,7 @@ public final class ImagePrefetcher {
       "force_pull": .bool(image.forcesPull), "auth_soft_fail": .bool(image.toleratesLoginFailure),
       "image_pull_timeout": .text(image.pullTimeout),
     ])
+    config.refusesStaleImage = image.refusesStale
     if isPodman { config.driver = image.driver }
     (config.user, config.password) = (image.username, image.password)
     return config

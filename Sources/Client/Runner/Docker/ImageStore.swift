@@ -270,7 +270,8 @@ final class ImageStore {
     }
     emitEvent("Downloading image")
     let error = try await pulls.run(key, silence: settings.pullActivityTimeout, emitEvent: emitEvent)
-    guard let fresh = try? await inspect(image), error == nil || !config.flags.contains("force_pull") else {
+    let mayBeStale = !config.flags.contains("force_pull") && !config.refusesStaleImage
+    guard let fresh = try? await inspect(image), error == nil || mayBeStale else {
       let text = "Failed to pull `\(config.image)`: \(error ?? "image not found after the download")"
       throw TaskFailure(.driver, text, isFinal: false)
     }
@@ -285,7 +286,7 @@ final class ImageStore {
         throw TaskFailure(.driver, "Failed to pull `\(config.image)`: \(text)", isFinal: false)
       }
     }
-    // An unreachable registry must not prevent using a local image, unless the job has asked for a fresh one.
+    // An unreachable registry must not prevent a restart with the local image.
     if let error { emitEvent("Image could not be updated; using the local one: \(error)") }
     if error == nil { record(fresh, of: config, for: namespace) }
     if fresh.id != local?.id { garbageCollector.images.adopt(image: fresh.id, named: image.name) }

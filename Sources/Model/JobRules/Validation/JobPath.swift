@@ -6,8 +6,8 @@ public enum JobPath {
   /// The operations below a job. `RouteTableTests` compares this list with the routes.
   private static let operations = [
     "action", "actions", "allocations", "deployment", "deployments", "dispatch", "dispatch/payload", "evaluate",
-    "evaluations", "periodic/force", "plan", "revert", "rolling-restart", "scale", "services", "spread", "stable",
-    "submission", "summary", "tag", "versions",
+    "evaluations", "periodic/force", "plan", "revert", "risks", "rolling-restart", "scale", "services", "spread",
+    "stable", "submission", "summary", "tag", "versions",
   ]
 
   /// Why the HTTP API cannot address a job with this ID; nil if it can.

@@ -7,11 +7,11 @@ import JobSchema
 enum NamedVolumes {
   private static let warningsMax = 8
 
-  /// One sentence for each task with such an entry.
-  static func warnings(for job: JobDefinition) -> [String] {
-    var lines: [String] = []
+  /// One for each task with such an entry.
+  static func risks(in job: JobDefinition) -> [JobRisk] {
+    var risks: [JobRisk] = []
     for task in job.groups.flatMap({ $0.tasks }) where ["docker", "podman"].contains(task.driver) {
-      guard lines.count < warningsMax, task.config["volume_driver"] == nil, let volumes = task.config["volumes"]?.array
+      guard risks.count < warningsMax, task.config["volume_driver"] == nil, let volumes = task.config["volumes"]?.array
       else { continue }
       let destinations = task.templates.map { $0.destination } + task.artifacts.map { $0.destination }
       let folders = destinations.compactMap { $0.split(separator: "/").first { $0 != "." } }
@@ -22,11 +22,12 @@ enum NamedVolumes {
       guard let name = sources.first(where: { !known.contains($0) && !$0.contains { "/.$~".contains($0) } }) else {
         continue
       }
-      lines.append(
+      let text =
         "task \(task.name.quoted) mounts \(String(name).quoted), which is no named volume but a folder of the "
-          + "allocation, and is deleted with it; for data that must last, use a volume block and a volume_mount, "
-          + "and otherwise write \("./\(name)".quoted)")
+        + "allocation, and is deleted with it; for data that must last, use a volume block and a volume_mount, "
+        + "and otherwise write \("./\(name)".quoted)"
+      risks.append(JobRisk(.namedVolume, of: "\(task.name):\(name)", text))
     }
-    return lines
+    return risks
   }
 }

@@ -189,6 +189,8 @@ public final class ReleaseFields: BlockFields {
   public let commit = text("Commit").zero
   /// What else the next deploy has to know of this one, as JSON.
   public let inputs = text("Inputs").zero
+  /// Whether a snapshot before its steps is `required` or `optional`; empty for none. The servers set it.
+  public let snapshot = text("Snapshot").zero
 }
 
 /// The name of one version of a job.

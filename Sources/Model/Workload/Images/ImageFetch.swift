@@ -29,6 +29,8 @@ public struct TaskImage: Record, Hashable, Sendable {
   public var username = ""
   public var password = ""
   public var forcesPull = false
+  /// If the node pulls the image and that fails, its local one must not stand in.
+  public var refusesStale: Bool = false
   /// `auth_soft_fail`.
   public var toleratesLoginFailure = false
   /// `image_pull_timeout`, such as `10m`; empty for the node's setting.
@@ -48,6 +50,7 @@ public struct TaskImage: Record, Hashable, Sendable {
     field("Driver", &driver)
     field("Image", &image)
     field("PushedDigest", &pushedDigest)
+    field("RefusesStale", &refusesStale)
     field("Username", &username)
     field("Password", &password)
     field("ForcePull", &forcesPull)

@@ -140,6 +140,8 @@ public struct JobPlanReply: Record, Sendable {
   public var jobModifyIndex: UInt64 = 0
   /// When a periodic job would launch next; nil for others. Nomad's `NextPeriodicLaunch`.
   public var nextLaunch: GoTime?
+  /// nomadd only: what registering the job would endanger.
+  public var risks: [JobRisk] = []
   /// All warnings as one text; empty for none.
   public var warnings = ""
 
@@ -152,6 +154,7 @@ public struct JobPlanReply: Record, Sendable {
     field("FailedTGAllocs", &failedGroups)
     field("JobModifyIndex", &jobModifyIndex)
     field("NextPeriodicLaunch", &nextLaunch)
+    field("Risks", &risks, .omitEmpty)
     field("Warnings", &warnings)
     field.derived("Index", jobModifyIndex)
   }

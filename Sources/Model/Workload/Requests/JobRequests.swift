@@ -125,6 +125,8 @@ public struct JobRegisterRequest: Record, Sendable {
   public var isMerged = false
   /// nomadd only: the warnings of `UnusedKeys` about the job as it was posted, since a merged job lacks some such keys.
   public var unusedKeyWarnings: [String] = []
+  /// nomadd only: the `JobRisk.name` of each loss that the caller accepts.
+  public var consent: [String] = []
 
   public init() {}
 
@@ -135,6 +137,7 @@ public struct JobRegisterRequest: Record, Sendable {
     field("Job", &job)
     field("JobModifyIndex", &modifyIndex)
     field("LacksPriority", &lacksPriority, .sparse)
+    field("Lose", &consent, .sparse)
     field("NomaddMerged", &isMerged, .sparse)
     field("NomaddUnusedKeys", &unusedKeyWarnings, .sparse)
     field("PolicyOverride", &overridesPolicies)
@@ -190,6 +193,10 @@ public struct JobVersionRequest: Record, Sendable {
   public var priorVersion: UInt64?
   /// True marks the version as stable; false removes the mark.
   public var isStable = false
+  /// nomadd only: a revert replaces the instances without canaries.
+  public var skipsCanaries: Bool = false
+  /// nomadd only: the `JobRisk.name` of each loss that the caller accepts.
+  public var consent: [String] = []
 
   public init() {}
 
@@ -197,7 +204,28 @@ public struct JobVersionRequest: Record, Sendable {
     field("EnforcePriorVersion", &priorVersion)
     field(.jobID, &jobID)
     field("JobVersion", &version)
+    field("Lose", &consent, .sparse)
+    field("SkipCanaries", &skipsCanaries, .sparse)
     field("Stable", &isStable)
+  }
+}
+
+/// `Nomadd.JobRisks`: about a revert to `version`, or else about a scaling.
+public struct JobRiskQuery: Record, Sendable {
+  public var jobID: String = ""
+  public var version: UInt64?
+  public var skipsCanaries: Bool = false
+  public var group: String = ""
+  public var count: Int64 = 0
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Count", &count)
+    field("Group", &group)
+    field(.jobID, &jobID)
+    field("SkipCanaries", &skipsCanaries)
+    field("Version", &version)
   }
 }
 

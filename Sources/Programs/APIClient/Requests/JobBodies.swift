@@ -7,6 +7,7 @@ package enum JobRequestField: String, BodyField {
   case jobModifyIndex = "JobModifyIndex"
   case evalPriority = "EvalPriority"
   case policyOverride = "PolicyOverride"
+  case lose = "Lose"
   case preserveCounts = "PreserveCounts"
   case preserveResources = "PreserveResources"
 }
@@ -47,12 +48,15 @@ package enum ConstraintField: String, BodyField {
 package enum RevertField: String, BodyField {
   case jobID = "JobID"
   case jobVersion = "JobVersion"
+  case lose = "Lose"
+  case skipCanaries = "SkipCanaries"
 }
 
 /// A request to change a task group's count.
 package enum ScaleField: String, BodyField {
   case count = "Count"
   case target = "Target"
+  case lose = "Lose"
   case message = "Message"
   case policyOverride = "PolicyOverride"
   case jobModifyIndex = "JobModifyIndex"

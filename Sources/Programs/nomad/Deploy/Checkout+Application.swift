@@ -55,7 +55,7 @@ extension Checkout {
     do throws(JobShapeError) { job = try Admission().canonicalize(file.job) } catch {
       throw ClientError(text: error.text)
     }
-    guard let risk: String = DataRisks.sentences(for: job).first else { return }
+    guard let risk = DataRisks.all(in: job).first?.text else { return }
     throw ClientError(text: "nothing was changed, because \(risk)".withoutControls())
   }
 
@@ -70,8 +70,15 @@ extension Checkout {
     throw ClientError(text: "the last release was made from \(former); name the files that you want to deploy")
   }
 
-  private func volumeFiles() throws -> [(name: String, bytes: [UInt8])] {
-    try names.filter { $0.hasSuffix("volume.hcl") }.map { ($0, try invocation.system.read($0)) }
+  private func volumeFiles() throws -> [(name: String, content: JSONValue)] {
+    try names.filter { $0.hasSuffix("volume.hcl") }.map { name in
+      let bytes = try invocation.system.read(name)
+      do throws(SpecificationFile.Failure) {
+        return (name, try SpecificationFile.content(bytes, name: name, isJSON: SpecificationFile.looksLikeJSON(bytes)))
+      } catch {
+        throw ClientError(text: "\(name): \(error.text)")
+      }
+    }
   }
 
   /// Reads the volume files and the Dockerfile beside a job file.
@@ -96,7 +103,7 @@ extension Checkout {
     if let flag = [FlagName.var, .varFile].first(where: call.flags.isGiven) {
       throw ClientError(text: "-\(flag.rawValue) is for job files; a Compose file takes its variables from .env")
     }
-    var workplace = Workplace(host: ComposeCommand.host(for: call), parse: call.system.files.parse, identity: identity)
+    var workplace = Workplace(host: ComposeCommand.host(for: call), identity: identity)
     // Without ACLs there is no token, and this request fails.
     let response = try client.sendUnchecked("GET", "/v1/acl/token/self")
     if response.status == 200, case let token = try client.json(response), token.text("AccessorID").count == 36 {

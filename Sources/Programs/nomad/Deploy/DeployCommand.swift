@@ -94,19 +94,28 @@ struct DeployCommand {
     _ = try keepData(isChanged: false)
     var volumes = try ApplicationVolumes(for: application, running, client)
 
+    var judged: [DeployLoss] = []
     func decide(_ compare: (JobView) throws -> DiffView) rethrows -> DeployPlan {
       var pinned = application
       pinned.submitted.job = images.pinned(application.job)
       let times: [DeployPlan.Change] = pinned.job.taskGroups.compactMap(\.schedule).map {
         DeployPlan.Change("runs", $0.group, $0.summary(at: call.system.now()))
       }
+      let diff = try compare(pinned.job)
       return DeployPlan(
-        pinned, running, diff: try compare(pinned.job), found: images.changes + volumes.changes + times,
-        homes: volumes.homes.mapValues(\.id), unbuilt: images.unbuilt.map(\.name), commit: checkout.commit)
+        pinned, running, diff: diff, found: images.changes + volumes.changes + times,
+        homes: volumes.homes.mapValues(\.id), judged: judged, unbuilt: images.unbuilt.map(\.name),
+        commit: checkout.commit)
     }
     func compare(_ job: JSONValue) throws -> DiffView {
       let body: RequestBody<JobRequestField> = [.job: job, .diff: true]
-      return try client.json(client.put(running.path + "/plan", [], body)).as(PlanView.self).diff
+      let answer = try client.json(client.put(running.path + "/plan", [], body))
+      let risks = answer.rows("Risks").map { $0.as(JobRiskView.self) }
+      if let refusal = risks.first(where: { $0.severity == .refusal }) {
+        throw ClientError(text: "nothing was changed, because \(refusal.text)".withoutControls())
+      }
+      judged = risks.filter { $0.severity == .loss }.map { DeployLoss(name: $0.name, text: $0.text) }
+      return answer.as(PlanView.self).diff
     }
     var plan = try decide { try compare($0.json) }
     // A release that builds nothing is known by now, and with it whether its services may have a canary.
@@ -209,7 +218,6 @@ struct DeployCommand {
     try requireTurn()
     if isChanged { try OrderSupport.require(for: job, client) }
     try images?.push(application.bundles, call)
-    if isChanged { try MigrationSnapshot.take(before: plan, client, call) }
     let routes = JobRoutes(job, replacing: running.current, client)
     var stored = running.record.variable
     let reply = try write(record: &stored)
@@ -284,11 +292,12 @@ struct DeployCommand {
   private func register(_ job: JobView) throws -> WriteReplyView {
     var submission = RequestBody<SubmissionField>(editing: application.submitted.submission)
     if application.isCompose {
-      // The converted text reads files of the checkout, so the web UI could not run it.
       submission = [.source: .string(JSONValue.object(["Job": job.json]).text(pretty: true)), .format: "json"]
     }
+    // Each loss of the plan has been accepted by now.
+    let consent = JobRisks.names(givenIn: call) + plan.losses.map { $0.volume ?? $0.name }
     let body: RequestBody<JobRequestField> = [
-      .job: job.json, .submission: submission.json, .enforceIndex: true,
+      .job: job.json, .submission: submission.json, .enforceIndex: true, .lose: .array(consent.map(JSONValue.string)),
       .jobModifyIndex: .integer(running.current?.jobModifyIndex ?? 0),
     ]
     do throws(ClientError) { return try client.json(client.put("/v1/jobs", [], body)).as(WriteReplyView.self) } catch {

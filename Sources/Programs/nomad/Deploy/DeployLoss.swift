@@ -9,17 +9,24 @@ struct DeployLoss: Equatable {
   let name: String
   /// A clause without a full stop.
   let text: String
+  /// The volume of which it tells a part. Consent to all such parts is consent to the servers' loss of that name.
+  var volume: String?
 
   /// What the servers say of a task whose allocations a change replaces.
   static let replacement = "forces create/destroy update"
 
-  /// `homes` has the IDs of the nodes that get new volumes, by their names.
-  static func all(of application: Application, _ running: RunningApplication, diff: DiffView, homes: [String: String])
-    -> [DeployLoss]
-  {
+  /// `homes` has the IDs of the nodes that get new volumes, by their names. `judged` has what the servers have found,
+  /// and all else needs the checkout.
+  static func all(
+    of application: Application, _ running: RunningApplication, diff: DiffView, homes: [String: String],
+    judged: [DeployLoss]
+  ) -> [DeployLoss] {
     let comparison = Comparison(application, running)
-    var losses = comparison.otherApplication + comparison.names + comparison.volumes + comparison.hiddenFolders
-    losses += comparison.files + comparison.keptPaths + comparison.editedFiles + comparison.unkept(diff, homes: homes)
+    var losses = comparison.otherApplication
+    let keptPaths = comparison.keptPaths
+    losses += judged.filter { loss in !keptPaths.contains { $0.volume == loss.name } && !running.has(.overlooksName) }
+    losses += comparison.volumes + comparison.hiddenFolders
+    losses += comparison.files + keptPaths + comparison.editedFiles + comparison.unkept(diff, homes: homes)
     losses += comparison.hiddenSourceData + comparison.strandedSourceData(homes: homes)
     losses += application.blankedSecrets.map {
       .init(name: $0, text: "the secret \($0), which is empty here, would go")
@@ -94,13 +101,6 @@ private struct Comparison {
     let isNamed = !old.repository.isEmpty && old.repository != new.repository
     let text = isNamed ? "is the application of the repository \(old.repository)" : "seems to be another application"
     return [.init(name: running.name, text: "the job \(running.name) \(text), and would be replaced")]
-  }
-
-  var names: [DeployLoss] {
-    guard let old = running.current?.servedNames, !running.has(.overlooksName) else { return [] }
-    return old.subtracting(application.job.servedNames).sorted().map {
-      .init(name: $0, text: "\($0) would no longer be served")
-    }
   }
 
   private func volume(of mount: ComposeMount, in groups: [TaskGroupView]) -> String? {
@@ -178,7 +178,7 @@ private struct Comparison {
           && running.written.paths(of: old.name, at: kept.path)?.isEmpty != true
       }.map {
         let text: String = "what \(old.name) has written to \($0.path) would be left behind in \($0.volume)"
-        return DeployLoss(name: "\(old.name):\($0.path)", text: text)
+        return DeployLoss(name: "\(old.name):\($0.path)", text: text, volume: $0.volume)
       }
     }
   }

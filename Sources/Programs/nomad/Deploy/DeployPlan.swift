@@ -41,13 +41,14 @@ struct DeployPlan {
   var isChanged: Bool { diff.type != "None" }
 
   /// `found` has the rows for the images and volumes, which had to be looked up, and `homes` the nodes of new volumes.
+  /// `judged` has the losses that the servers have found.
   init(
     _ application: Application, _ running: RunningApplication, diff: DiffView, found: [Change] = [],
-    homes: [String: String] = [:], unbuilt: [String] = [], commit: String = ""
+    homes: [String: String] = [:], judged: [DeployLoss] = [], unbuilt: [String] = [], commit: String = ""
   ) {
     (self.application, self.running, self.diff) = (application, running, diff)
     (self.unbuilt, self.commit) = (unbuilt, commit)
-    losses = DeployLoss.all(of: application, running, diff: diff, homes: homes)
+    losses = DeployLoss.all(of: application, running, diff: diff, homes: homes, judged: judged)
     let dropped = application.secrets.dropped.map {
       Change("secret", $0, "no longer used: it is empty or gone in the files")
     }

@@ -217,12 +217,6 @@ extension JobView {
     taskGroups.flatMap { $0.services + $0.tasks.flatMap(\.services) }.map(\.tags).filter(TraefikTags.asksForRoutes)
   }
 
-  /// The host names that some instance serves.
-  var servedNames: Set<String> {
-    let services = taskGroups.filter { $0.count != 0 }.flatMap { $0.services + $0.tasks.flatMap(\.services) }
-    return Set(services.flatMap { TraefikTags.hostNames(in: $0.tags) }.map { $0.lowercased() })
-  }
-
   /// By host name, the first group that serves it, and the container's port.
   var backends: [String: (service: String, port: Int)] {
     var result: [String: (service: String, port: Int)] = [:]

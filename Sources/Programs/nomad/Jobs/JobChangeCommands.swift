@@ -14,7 +14,7 @@ enum JobChangeCommands {
       options: [
         JobCommands.detach,
         Option(.skipCanary, help: "Replace instances without canaries. Needs the right to submit jobs."),
-        JobCommands.verbose, yes,
+        JobRisks.option, JobCommands.verbose, yes,
       ], run: runRevert)
   }
 
@@ -84,30 +84,22 @@ enum JobChangeCommands {
       guard let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
       if number == nil, let code = try answerRepetition(of: match, call) { return code }
       let version = try number ?? formerRelease(of: match, call)
-      ImpactWarnings(match.client, call).warn { check throws(ClientError) in
-        try check.warningsForReverting(match.path, to: version)
+      let skipsCanaries = call.flags.bool(.skipCanary)
+      let risks = JobRisks(of: match, [("version", "\(version)"), ("skip_canaries", "\(skipsCanaries)")], call)
+      guard risks.areKnown || !skipsCanaries else {
+        return call.fail("-skip-canary needs nomadd on the servers, and a token that may read and submit the job")
       }
-      // A token may be allowed to revert what it cannot read.
-      let reader = ImpactWarnings(match.client, call).client
-      let versions = (try? reader.get(match.path + "/versions", as: JobVersionsView.self).versions) ?? []
-      let target = versions.first { $0.version == version }
-      if call.command.takesApplication, let target,
-        let refusal: String = AddedRisk.refusal(ofReturnTo: target, from: versions[0], match)
-      {
-        return call.fail(refusal)
-      }
-      ImpactWarnings(match.client, call).warn { check throws(ClientError) in
-        try MigrationSnapshot.warnings(forReturnTo: version, among: versions, check.client)
-      }
-      let downgrades = target.map { ImpactWarnings.downgrades(from: versions[0], to: $0) } ?? []
-      guard ImpactWarnings(match.client, call).confirm({ _ throws(ClientError) in downgrades }) else { return 1 }
-      if call.flags.bool(.skipCanary) { return try revertWithoutCanaries(match, to: version, call) }
-      let body: RequestBody<RevertField> = [.jobID: .string(match.id), .jobVersion: .integer(version)]
+      guard let consent = risks.consent(asksAlways: false) else { return 1 }
+      var body: RequestBody<RevertField> = [.jobID: .string(match.id), .jobVersion: .integer(version)]
+      if consent != [] { body[.lose] = consent }
+      if skipsCanaries { body[.skipCanaries] = true }
       let answer = try match.client.json(match.client.put(match.path + "/revert", [], body)).as(WriteReplyView.self)
       guard !answer.evalID.isEmpty, !call.flags.bool(.detach) else { return finish(answer.evalID, client, call) }
       guard number == nil else {
         let code = finish(answer.evalID, client, call)
-        guard code == 0, target?.routeTags.isEmpty == false else { return code }
+        // A token may be allowed to revert what it cannot read.
+        let reverted = try? ImpactWarnings(match.client, call).client.get(match.path, as: JobView.self)
+        guard code == 0, reverted?.routeTags.isEmpty == false else { return code }
         return ReleaseMonitor.confirmRoutes(of: match.id, match.client, call)
       }
       return ReleaseMonitor.followToIngress(job: match.id, evaluation: answer.evalID, match.client, call)
@@ -144,40 +136,6 @@ enum JobChangeCommands {
     let commit = FormerRelease.commit(of: former, match).map { ", commit \($0.prefix(8))" } ?? ""
     call.console.print("==> Reverting \(match.id) to version \(former.version)\(commit)")
     return former.version
-  }
-
-  /// The revert endpoint cannot skip canaries, so the version is registered again without them. The stored job source
-  /// is unchanged, so running that source restores the canaries.
-  private static func revertWithoutCanaries(
-    _ match: JobLookup.Match, to number: Int64, _ call: Invocation
-  ) throws(ClientError) -> Int32 {
-    let client = match.client
-    let versions = try client.get(match.path + "/versions", as: JobVersionsView.self).versions
-    guard let target = versions.first(where: { $0.version == number }) else {
-      return call.fail("Job \(match.id.goQuoted) has no version \(number); see '\(history(of: match))'")
-    }
-    func withoutCanaries(_ block: JSONValue) -> RequestBody<JobEditField> {
-      var block = RequestBody<JobEditField>(editing: block)
-      guard let strategy = block[.update], !strategy.isNull else { return block }
-      var update = RequestBody<UpdateStrategyField>(editing: strategy)
-      update[.canary] = .integer(0)
-      update[.autoPromote] = false
-      block[.update] = update.json
-      return block
-    }
-    var job = withoutCanaries(target.json.without("VersionTag", "Stable"))
-    job[.taskGroups] = .array(target.taskGroups.map { withoutCanaries($0.json).json })
-    // The first version is the current one. Enforcing its index rejects the revert if the job has changed meanwhile.
-    var body: RequestBody<JobRequestField> = [
-      .job: job.json, .enforceIndex: true, .jobModifyIndex: .integer(versions[0].jobModifyIndex),
-    ]
-    let source = try client.sendUnchecked("GET", match.path + "/submission", [("version", "\(number)")])
-    if source.status == 200 {
-      body[.submission] = try client.json(source).without("JobID", "JobModifyIndex", "Namespace", "Version")
-    }
-    return call.attempt("Error reverting job") {
-      finish(try client.json(client.put("/v1/jobs", [], body)).as(WriteReplyView.self).evalID, client, call)
-    }
   }
 
   private static func taggedVersion(_ tag: String, of job: String, _ client: APIClient) throws(ClientError) -> Int64 {
@@ -219,23 +177,21 @@ enum JobChangeCommands {
         guard groups.count == 1 else { return failNaming("Group name required") }
         group = groups[0]
       }
+      let risks = JobRisks(of: match, [("group", group), ("count", "\(count)")], call)
+      guard let consent = risks.consent(asksAlways: true) else { return 1 }
       // A token may be allowed to scale, but not to read. Any other failure also meets the scaling itself.
       if call.command.takesApplication, count > 1, let current = try? match.client.get(match.path, as: JobView.self),
-        let refusal: String = AddedRisk.refusal(ofScaling: group, to: count, in: current)
-          ?? ReleaseRoom.refusal(ofScaling: group, to: count, in: current, match)
+        let refusal = ReleaseRoom.refusal(ofScaling: group, to: count, in: current, match)
       {
         return call.fail(refusal)
       }
-      let isConfirmed = ImpactWarnings(match.client, call).confirmUnlessScripted { check throws(ClientError) in
-        try check.warningsForScaling(match.path, group: group, to: count)
-      }
-      guard isConfirmed else { return 1 }
       let target: RequestBody<ScaleTargetField> = [.group: .string(group), .job: .string(match.id)]
-      let body: RequestBody<ScaleField> = [
+      var body: RequestBody<ScaleField> = [
         .count: .integer(count), .target: target.json,
         .message: "submitted using the Nomad CLI", .policyOverride: .bool(call.flags.bool(.policyOverride)),
         .jobModifyIndex: .integer(Int64(call.flags.integer(.checkIndex))),
       ]
+      if consent != [] { body[.lose] = consent }
       let answer: WriteReplyView
       do throws(ClientError) {
         answer = try match.client.json(match.client.put(match.path + "/scale", [], body)).as(WriteReplyView.self)
@@ -245,7 +201,7 @@ enum JobChangeCommands {
           "A release of \(match.id) is under way, so the count stays. Repeat this when it has ended; "
             + "see 'nomad status \(match.arguments)'.")
       }
-      RegistrationOutput.printWarnings(answer.warnings, call)
+      if !risks.areKnown { RegistrationOutput.printWarnings(answer.warnings, call) }
       let job = try match.client.get(match.path, as: JobView.self)
       if let schedule = job.taskGroups.first(where: { $0.name == group })?.schedule {
         call.console.print("\(group) is \(schedule.summary(at: call.system.now()))".withoutControls())

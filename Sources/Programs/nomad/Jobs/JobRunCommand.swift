@@ -16,7 +16,7 @@ enum JobRunCommand {
         Option(.output, help: "Print the job as JSON, without registering it."),
         Option(.checkIndex, .string, "<index>", "Register only if the modify index matches; 0 means a new job."),
         Option(.evalPriority, .integer(), "<number>", "Evaluation priority. Default: the job's priority."),
-        Option(.policyOverride, help: "Ignore failed soft mandatory policies."),
+        JobRisks.option, Option(.policyOverride, help: "Ignore failed soft mandatory policies."),
         Option(.preserveCounts, help: "Keep the current count of each group."),
         Option(.preserveResources, help: "Keep the resources of each task."),
         Option(.verbose, help: "Print full IDs."),
@@ -38,6 +38,7 @@ enum JobRunCommand {
       body[.enforceIndex] = true
       body[.jobModifyIndex] = .integer(Int64(clamping: index))
     }
+    if call.flags.isGiven(.lose) { body[.lose] = .array(call.flags.strings(.lose).map(JSONValue.string)) }
     let priority = call.flags.integer(.evalPriority)
     if priority != 0 { body[.evalPriority] = .integer(Int64(priority)) }
     for (option, name) in [

@@ -273,27 +273,6 @@ struct ImpactWarnings {
     return name.isEmpty ? "host \(id.prefix(8))" : name
   }
 
-  /// Warns if a group that writes to a volume gets a second instance.
-  func warningsForScaling(_ path: String, group name: String, to count: Int64) throws(ClientError) -> [String] {
-    // Ignore failures: a token that may only scale should not get a hint on every call.
-    guard count > 1, let job = try? client.get(path, as: JobView.self),
-      let group = job.taskGroups.first(where: { $0.name == name }), (group.count ?? 0) <= 1
-    else { return [] }
-    let written = group.volumes.map(\.value).filter { !$0.readOnly && !$0.perAlloc }
-    return written.compactMap { volume in
-      switch volume.accessMode {
-      case "single-node-writer" where volume.type == "csi":
-        "The volume \(volume.source) allows one writer, so no further instance of \(name) can be placed."
-      case "", "single-node-writer":
-        "Instances of \(name) on one host all write to the volume \(volume.source), which corrupts a database."
-      case "single-node-single-writer":
-        "The volume \(volume.source) allows one writer, so each further instance of \(name) waits for a volume "
-          + "of that name on another host."
-      default: nil
-      }
-    }
-  }
-
   // MARK: Runs
 
   /// Warns that stopping a periodic or parameterized job leaves its children running.
@@ -331,58 +310,6 @@ struct ImpactWarnings {
   }
 
   // MARK: Versions
-
-  /// One warning for each service whose volume would get an earlier image from a registry. An application's own
-  /// builds go back with every rollback, which asks nothing.
-  static func downgrades(from current: JobView, to target: JobView) -> [String] {
-    func groups(_ job: JobView) -> [JobGroup] { job.taskGroups.compactMap(\.json.object).map { JobGroup($0) } }
-    let built = current.taskGroups.filter { !$0.tasks.allSatisfy(\.pushedBuild.isEmpty) }.map(\.name)
-    return groups(current).ahead(of: groups(target)).filter { !built.contains($0.newer.name) }.map { newer, older in
-      "\(newer.name) goes back to \(older.images.first?.prefix { $0 != "@" } ?? ""), which may refuse the files of its "
-        + "present image. If so, only 'nomad volume restore' or a release of the newer image brings it back."
-    }
-  }
-
-  /// Warns of the effects of reverting the job at the API path `path`, unless the servers will refuse the version.
-  func warningsForReverting(_ path: String, to number: Int64) throws(ClientError) -> [String] {
-    let versions = try client.get(path + "/versions", as: JobVersionsView.self).versions
-    guard let current = versions.first, current.version != number,
-      let target = versions.first(where: { $0.version == number })
-    else { return [] }
-    if target.stop { return ["Version \(number) is a stopped one, so all instances of the job stop."] }
-    var sentences: [String] = []
-    let deployments = try client.list(path + "/deployments", of: DeploymentView.self)
-    if deployments.newestFirst.first(where: { $0.jobVersion == number })?.status == "failed" {
-      sentences.append("The deployment of version \(number) failed.")
-    }
-    let kept = target.taskGroups.map { $0.name }
-    for name in current.taskGroups.map({ $0.name }) where !kept.contains(name) {
-      sentences.append("Version \(number) has no \(name), so its instances stop.")
-    }
-    for name in current.servedNames.subtracting(target.servedNames).sorted() {
-      sentences.append("Version \(number) does not serve \(name.withoutControls()).")
-    }
-    for group in target.taskGroups {
-      let name = group.name
-      let count = group.count ?? 0
-      let now = current.taskGroups.first { $0.name == name }.map { $0.count ?? 0 } ?? count
-      if now != count { sentences.append("The count of \(name) goes from \(now) to \(count).") }
-      let update = group.update
-      // Under `ReleaseRules` that is the usual way, and takes seconds.
-      let switchesOnce = group.json.object.flatMap { JobGroup($0).releaseRules }?.switchesOnce == true
-      if update.canary ?? 0 > 0, !switchesOnce, !call.flags.bool(.skipCanary) {
-        let until = update.autoPromote ? "they are healthy" : "you run 'nomad job promote \(target.id)'"
-        sentences.append(
-          "Group \(name) replaces instances only after canaries: those that run now keep serving until "
-            + "\(until). -skip-canary replaces them directly.")
-      }
-      let writable = group.volumes.filter { !$0.value.readOnly }.map { $0.value.source }
-      guard !writable.isEmpty else { continue }
-      let data = "The data in \(Self.joinNames(writable, "and")) is not reverted."
-      if !sentences.contains(data) { sentences.append(data) }
-    }
-    return sentences
-  }
 
   /// Warns of manually scaled groups whose count the submitted `job` would change.
   func warningsForRunning(_ job: JobView) throws(ClientError) -> [String] {

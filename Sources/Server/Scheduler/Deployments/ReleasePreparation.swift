@@ -8,6 +8,8 @@ public protocol ReleaseNeeds {
   func preparedNodes(of deployment: DeploymentID) -> [String: RecordID<NodeProfile>]?
   /// The work on the job's volumes that has begun before its release, in words; nil if the release may begin.
   func earlierWork(than job: Job) -> String?
+  /// Whether the leader saves the job's volumes before this version runs a step.
+  func takesSnapshot(before job: Job) -> Bool
   /// Why a task of the group would not get its variables; nil if nothing is known to be missing.
   func missingSecret(of group: JobGroup, in job: Job) -> String?
   /// The nodes that keep all images of the group; see `KeptImage`.
@@ -22,6 +24,8 @@ public struct ReleasePreparation: Hashable, Sendable {
   public var obstacle: String?
   /// See `ReleaseNeeds.earlierWork`. Nothing else is judged meanwhile, because a volume may be out of use.
   public var awaited: String?
+  /// The steps that wait for a snapshot; see `ReleaseNeeds.takesSnapshot`.
+  public var migrations: [String] = []
   /// What each node must fetch.
   public var images: [RecordID<NodeProfile>: [TaskImage]] = [:]
   /// By allocation name, where the new version is going to run.
@@ -61,6 +65,8 @@ public struct ReleasePreparation: Hashable, Sendable {
     if !job.isStable, changed.contains(where: { $0.update?.maxParallel ?? 0 > 0 }) {
       awaited = needs.earlierWork(than: job)
       if awaited != nil { return }
+      let steps = changed.map { $0.name }.filter(classifier.order.isStep)
+      if !steps.isEmpty, needs.takesSnapshot(before: job) { migrations = steps }
     }
     // A scaling waits for room, as in Nomad, and so does an automatic revert, after which nobody would try again.
     // A stable version is no release, although all records of its allocations may be gone after a long outage.
@@ -79,7 +85,7 @@ public struct ReleasePreparation: Hashable, Sendable {
       }
     }
     // A preparation that has begun is also ended by the leader, who then corrects the description.
-    guard obstacle != nil || !images.isEmpty || deployment?.phase != nil else { return nil }
+    guard obstacle != nil || !images.isEmpty || !migrations.isEmpty || deployment?.phase != nil else { return nil }
   }
 
   /// The groups that get new allocations for their old ones, and those that only get more.

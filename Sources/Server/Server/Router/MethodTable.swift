@@ -137,6 +137,7 @@ extension RPCMethod {
     case .jobScale: .leader { server, request, effects in try server.jobs.scale(request, &server.core, &effects) }
     case .jobDispatch: .leader { server, request, effects in try server.jobs.dispatch(request, &server.core, &effects) }
     case .nomaddPlanRestart: .read(of: .allocations, RestartPlan.read)
+    case .nomaddJobRisks: .read(of: .allocations, RiskPreview.read)
     case .nomaddSpreadJob: .leader { server, request, effects in try SpreadPlan.serve(&server, request, &effects) }
     case .nomaddRestartJob:
       .leader { server, request, effects in try server.jobs.restart(request, &server.core, &effects) }

@@ -42,6 +42,19 @@ def no_way_starts_a_second_writer(host):
 
 
 @STEPS.add
+def a_release_fails_if_its_image_cannot_be_pulled(host):
+    host.run("docker tag busybox:1 127.0.0.1:9/stale:latest")
+    job = WRITER.replace("writer", "stale").replace("busybox:1", "127.0.0.1:9/stale:latest")
+    job = job[:job.index('    volume "data"')] + job[job.index('    task "web"'):]
+    app = Folder(host, "stale", "", files={"one.hcl": job, "two.hcl": job.replace("999", "998")})
+    app.run("nomad job run one.hcl")
+    before = [each["ID"] for each in app.instances("web")]
+    expect_in(app.run("! nomad job run two.hcl"), "Failed to pull")
+    expect([each["ID"] for each in app.instances("web")], before)
+    app.run("nomad job revert stale 0; nomad restart -yes stale")
+
+
+@STEPS.add
 def a_copy_answers_no_caller_of_its_original(host):
     app = Folder(host, "store", f'  api: {{image: "busybox:1", {IDLE}, labels: ["nomadd.allow=blog"]}}')
     app.run("nomad deploy")

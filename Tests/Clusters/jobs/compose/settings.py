@@ -1,8 +1,9 @@
 """Variables without a checkout, copies for a branch, and the snapshot before a migration."""
+import json
 import re
 import shlex
 
-from harness import Steps, expect, expect_in, in_turn, marks, sandbox
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, sandbox
 from harness.host import Host
 from harness.images import Image, start_docker
 
@@ -77,13 +78,24 @@ def a_migration_has_a_snapshot_that_the_rollback_names(host):
     host.run("nomad exec shop web sh -c 'echo late >/data/row'")
     expect_in(host.run(f"cd shop; {host.deployer} SCHEMA=two nomad deploy"), "snapshot before migrate")
     expect(host.run("nomad exec shop web cat /data/schema").split(), ["two"])
-    restore = re.search(r"nomad volume restore (.*)", host.run(host.deployer + "nomad rollback shop"))[1]
+    restore = re.search(r"nomad volume restore (.*)'", host.run(host.deployer + "nomad rollback shop"))[1]
     snapshot, volume = restore.split()[1:]
     for path, text in (("schema", "one"), ("row", "late")):
         expect(host.run(f"nomad volume backup cat -snapshot {snapshot} {volume} {path}").split(), [text])
     host.run(f"mv {repository} {repository}.away; touch {repository}")
-    expect_in(host.run("cd shop; SCHEMA=three nomad deploy", 1), "nothing was released", "-lose snapshot")
-    expect_in(host.run("cd shop; SCHEMA=three nomad deploy -lose snapshot"), "without a snapshot")
+    expect_in(host.run("cd shop; SCHEMA=three nomad deploy", 1), "snapshot before migrate has failed",
+              "-lose snapshot")
+    expect(host.run("nomad exec shop web cat /data/schema").split(), ["two"])
+    host.run("cd shop; SCHEMA=three nomad deploy -lose snapshot")
+    eventually(lambda: expect_in(host.run("nomad history shop"), "without a snapshot"))
+    # The leader takes it, so a release through the API gets no further either.
+    job = host.api("/v1/job/shop")
+    for group in job["TaskGroups"]:
+        group["Tasks"][0]["Env"] = (group["Tasks"][0]["Env"] or {}) | {"OTHER": "1"}
+    (host.root / "job.json").write_text(json.dumps({"Job": job}))
+    host.run("nomad operator api -X POST /v1/jobs <job.json")
+    eventually(lambda: expect_in(str([each["StatusDescription"] for each in host.api("/v1/job/shop/deployments")
+                                      if each["JobVersion"] == job["Version"] + 1]), "has failed"), 120, 1)
 
 
 @marks.docker

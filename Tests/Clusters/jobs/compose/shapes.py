@@ -301,7 +301,7 @@ def a_revert_keeps_the_image_that_has_converted_its_files(site):
     expect_in(output, "db may have converted its data, and keeps its new image", "the former one runs again")
     expect_in(site.run("nomad job exec wiki db cat /version"), "2")
     expect_in(site.host.attempt("nomad status")[1], "The new image of db stays")
-    expect_in(site.run("nomad job revert wiki 0 </dev/null", 1), "db goes back to store:1", "-yes")
+    expect_in(site.run("nomad job revert wiki 0 </dev/null", 1), "db goes back to store:1", "-lose db")
     site.remove("wiki")
 
 

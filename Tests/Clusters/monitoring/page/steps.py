@@ -127,12 +127,12 @@ def going_back(browser, cluster, folder):
 @CHECKS.add
 def domains(browser, cluster, folder):
     """A revert names the domains that it drops"""
-    service = 'service {\n name = "site"\n provider = "nomad"\n tags = ["traefik.http.routers.site.rule=%s"]\n}'
+    service = 'service {\n name = "site"\n provider = "nomad"\n tags = ["traefik.enable=true", "%s"]\n}'
     for rule in ("Host(`a.test`)", "Host(`a.test`) || Host(`b.test`)"):
-        run(cluster.ash, job_file("site", group=service % rule))
+        run(cluster.ash, job_file("site", group=service % f"traefik.http.routers.site.rule={rule}"))
     browser.go("jobs/site@default/versions")
     browser.click("Revert")
-    browser.sees("v0 does not serve b.test.", scope="dialog")
+    browser.sees("b.test would no longer be served.", scope="dialog")
     browser.misses("a.test", scope="dialog")
     browser.click("Cancel")
     browser.go("")
@@ -220,7 +220,7 @@ def second_writer(browser, cluster, folder):
     browser.sees("It now has 1 instance", scope="dialog")
     browser.has("dialog .notice", 0)
     browser.fill("Instances", "2")
-    browser.sees("all write to the volume pgdata", scope="dialog")
+    browser.sees('can write to the volume "pgdata" at once', scope="dialog")
     browser.click("Cancel")
 
 

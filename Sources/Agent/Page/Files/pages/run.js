@@ -130,9 +130,11 @@ const plan = draft => attempt(draft, async () => {
 });
 
 const submit = (key, draft) => attempt(draft, async () => {
-  const {job, JobModifyIndex} = draft.plan;
+  const {job, JobModifyIndex, Risks} = draft.plan;
   const Submission = {Source: draft.text, Variables: draft.variables, Format: isJSON(draft) ? 'json' : 'hcl2'};
-  await post(within(job, 'jobs'), {Job: job, Submission, EnforceIndex: true, JobModifyIndex});
+  // The plan has shown these among its warnings.
+  const Lose = (Risks ?? []).map(({Name}) => Name);
+  await post(within(job, 'jobs'), {Job: job, Submission, EnforceIndex: true, JobModifyIndex, Lose});
   go(jobLink(job));
   drafts.delete(key);
   toast(`${job.ID} is submitted.`);

@@ -5,8 +5,8 @@ import {h} from '../core/dom.js';
 import {capital, commandLine, instanceName, listed, plural, short, toBase64} from '../core/format.js';
 import {go, jobLink, link, path} from '../core/router.js';
 import {NODE_WRITE, capability, has} from '../core/session.js';
-import {hasCanaries, ofDraining, ofForcing, ofForgetting, ofRestarting, ofRestartingInPlace, ofReverting, ofScaling,
-  ofStopping, versionsOf} from './consequences.js';
+import {hasCanaries, ofChanging, ofDraining, ofForcing, ofForgetting, ofRestarting, ofRestartingInPlace, ofStopping,
+  risksOf, versionsOf} from './consequences.js';
 import {restartInTurn} from './restart.js';
 import {checkbox, field} from './widgets.js';
 
@@ -97,41 +97,37 @@ export const restartJob = job => ({
   run: ({batch, isInPlace}) => isInPlace ? restartInTurn(job, Number(batch)) : post(jobPath(job, '/rolling-restart')),
 });
 
+/** The user has seen these risks in the dialog, and accepts them by confirming it. */
+const consent = (job, query) => (risksOf(job, query).data ?? []).map(({Name}) => Name).filter(Boolean);
+const scaleQuery = (group, count) => ({group: group.Name, count: `${Math.trunc(Number(count))}`});
+
 export const scaleGroup = (job, group) => ({
   label: 'Scale', title: `Scale ${job.TaskGroups.length > 1 ? `${group.Name} of ` : ''}${job.ID}`,
   done: `${job.ID} is being scaled.`,
   needs: submit(job, 'scale-job'), values: {count: group.Count}, asks: true,
   effect: () => `It now has ${plural(group.Count, 'instance')}. The file keeps its own count, which returns when the ` +
     'file is deployed again.',
-  warnings: ({count}) => ofScaling(group, Number(count)),
+  warnings: ({count}) => ofChanging(job, scaleQuery(group, count)),
   fields: values => field('Instances', values, 'count',
     {type: 'number', min: group.Scaling?.Min ?? 0, max: group.Scaling?.Max, required: true, autofocus: true}),
   command: ({count}) => nomad(job, 'scale', operand(job.ID), `${group.Name}=${count}`),
-  run: ({count}) => post(jobPath(job, '/scale'), {Count: Number(count), Target: {Group: group.Name}}),
+  run: ({count}) => post(jobPath(job, '/scale'),
+    {Count: Number(count), Target: {Group: group.Name}, Lose: consent(job, scaleQuery(group, count))}),
 });
 
-/** The servers' revert cannot leave out canaries, so the version is registered again without them. */
-async function revertWithoutCanaries(job, version) {
-  const {Versions} = await call(jobPath(job, '/versions'));
-  const target = Versions.find(each => each.Version === version);
-  if (!target) throw new Error(`v${version} is no longer kept.`);
-  const direct = block => ({...block, Update: block.Update && {...block.Update, Canary: 0, AutoPromote: false}});
-  await post(jobPath(job), {
-    Job: {...direct(target), TaskGroups: target.TaskGroups.map(direct), VersionTag: null, Stable: false},
-    Submission: await submission(job, version), EnforceIndex: true, JobModifyIndex: Versions[0].JobModifyIndex,
-  });
-}
+const revertQuery = (version, skips) => ({version: `${version}`, skip_canaries: `${Boolean(skips)}`});
 
 export const revertJob = (job, version) => ({
   label: 'Revert', title: `Revert ${job.ID} to v${version}`, done: `${job.ID} goes back to v${version}.`,
   needs: submit(job, 'revert-job'),
   effect: () => `The job gets a new version that equals v${version}.`,
-  warnings: ({skips}) => ofReverting(job, version, skips),
+  warnings: ({skips}) => ofChanging(job, revertQuery(version, skips)),
   fields: values => hasCanaries(versionsOf(job).data?.Versions.find(each => each.Version === version)) &&
     has(submit(job, 'register-job')) && checkbox('Skip the canaries', values, 'skips'),
   command: ({skips}) => nomad(job, 'rollback', skips && '-skip-canary', operand(job.ID), version),
-  run: ({skips}) => skips ? revertWithoutCanaries(job, version)
-    : post(jobPath(job, '/revert'), {JobID: job.ID, JobVersion: version}),
+  run: ({skips}) => post(jobPath(job, '/revert'), {
+    JobID: job.ID, JobVersion: version, SkipCanaries: Boolean(skips), Lose: consent(job, revertQuery(version, skips)),
+  }),
 });
 
 export const rescheduleJob = job => ({

@@ -1,4 +1,4 @@
-// Warnings about an action's impact on jobs and their data. The CLI prints the same ones (`ImpactWarnings.swift`). The
+// Warnings about an action's impact on jobs and their data. Those of a change to a job come from the servers. The
 // `of...` functions serve as an action's `warnings`: they return a list of messages, or null while loading.
 import {literal, load, post, within} from '../core/api.js';
 import {commandLine, instant, listed, plural, short} from '../core/format.js';
@@ -184,10 +184,9 @@ export const ofSaving = (variable, {changed, removed}, take) => foresee([
 export const ofPurging = variable => foresee([jobsOfVariable(variable)], jobs => !jobs.length ? []
   : [`Tasks of ${ids(jobs)} read it, and cannot start without it.`]);
 
-export const ofScaling = (group, count) => group.Count > 1 || count <= 1 ? [] : Object.values(group.Volumes ?? {})
-  .filter(each => !each.ReadOnly && !each.PerAlloc && ['', 'single-node-writer'].includes(each.AccessMode ?? ''))
-  .map(({Source}) =>
-    `Instances of ${group.Name} on one host all write to the volume ${Source}, which corrupts a database.`);
+/** Loads what the servers say about a revert or a scaling; `query` describes it. */
+export const risksOf = (job, query) => load(within(job, path`job/${job.ID}/risks`, query), jobStamp(job));
+export const ofChanging = (job, query) => foresee([risksOf(job, query)], risks => risks.map(({Text}) => `${Text}.`));
 
 const liveRuns = job => load(within(job, 'jobs',
   {prefix: `${job.ID}/`, filter: `ParentID == ${literal(job.ID)} and Status != "dead"`, per_page: 50}));
@@ -215,43 +214,6 @@ export const ofRestartingInPlace = job => job.TaskGroups.filter(group => job.Typ
 
 export const versionsOf = job => load(within(job, path`job/${job.ID}/versions`));
 export const hasCanaries = version => Boolean(version?.TaskGroups.some(group => group.Update?.Canary > 0));
-
-/** The names in the `Host` matchers of a version's routes. */
-function hostNames(version) {
-  const services = version.TaskGroups.filter(group => group.Count !== 0)
-    .flatMap(group => [group, ...group.Tasks ?? []]).flatMap(each => each.Services ?? []);
-  const rules = services.flatMap(each => each.Tags ?? [])
-    .filter(tag => /^traefik\.http\.routers\.[^=]+\.rule=/i.test(tag));
-  return [...new Set(rules.join(' ').toLowerCase().match(/(?<=\bhost\([`"])[^`"]+/g))];
-}
-
-export function ofReverting(job, version, skipsCanaries) {
-  const reads = [versionsOf(job), load(within(job, path`job/${job.ID}/deployments`))];
-  return foresee(reads, ({Versions}, deployments) => {
-    const target = Versions.find(each => each.Version === version);
-    if (!target) return [`v${version} is no longer kept.`];
-    if (target.Stop) return [`v${version} is a stopped version, so all instances of the job stop.`];
-    const [last] = deployments.filter(each => each.JobVersion === version)
-      .sort((a, b) => b.CreateIndex - a.CreateIndex);
-    const failure = last?.Status === 'failed' && `The deployment of v${version} failed.`;
-    const dropped = Versions[0].TaskGroups.filter(({Name}) => !target.TaskGroups.some(each => each.Name === Name))
-      .map(({Name}) => `Group ${Name} is not in v${version}, so its instances stop.`);
-    const kept = hostNames(target);
-    const unserved = hostNames(Versions[0]).filter(name => !kept.includes(name))
-      .map(name => `v${version} does not serve ${name}.`);
-    return [failure, ...dropped, ...unserved, ...target.TaskGroups.flatMap(group => {
-      const {Name, Count, Update, Volumes} = group;
-      const now = Versions[0].TaskGroups.find(each => each.Name === Name)?.Count ?? Count;
-      const written = Object.values(Volumes ?? {}).filter(each => !each.ReadOnly).map(each => each.Source);
-      return [
-        now !== Count && `The count of ${Name} goes from ${now} to ${Count}.`,
-        Update?.Canary > 0 && !skipsCanaries && `Group ${Name} replaces instances only after canaries: those that ` +
-          `run now keep serving until ${Update.AutoPromote ? 'the canaries are healthy' : 'you promote them'}.`,
-        written.length > 0 && `The data in ${listed(written)} is not reverted.`,
-      ];
-    })].filter(Boolean);
-  });
-}
 
 /** A note on the groups that have been scaled since the job file was submitted, or ''. */
 export function scalingRemark(job, stamp) {

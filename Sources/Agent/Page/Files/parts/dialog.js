@@ -29,12 +29,14 @@ export function actionButton(action, tone) {
 
 function confirm(action) {
   const values = {...action.values};
-  const progress = {isBusy: false, error: null};
+  const progress = {isBusy: false, isWaiting: false, error: null};
   let warnings = [];
   // A dangerous action focuses Cancel, so that pressing Enter twice destroys nothing.
   const isRisky = action.tone === 'danger';
   async function submit(event) {
-    event.preventDefault();
+    event?.preventDefault();
+    // Enter in a field often comes before the warnings for what was typed. It counts if there turn out to be none.
+    progress.isWaiting = Boolean(action.asks) && !warnings;
     if (progress.isBusy || !warnings) return;
     const dialog = state.dialog;
     change(progress, {isBusy: true, error: null});
@@ -52,6 +54,10 @@ function confirm(action) {
   function foresight() {
     // Freeze the warnings while the action runs, so that its own changes do not cause new ones.
     if (action.warnings && !progress.isBusy) warnings = action.warnings(values);
+    if (progress.isWaiting && warnings) {
+      progress.isWaiting = false;
+      if (!warnings.length) queueMicrotask(submit);
+    }
     return h('.warnings', {role: 'status'},
       warnings ? warnings.map(text => notice('warn', text)) : h('p.loading', 'Checking what this does…'));
   }

@@ -1,12 +1,13 @@
 import Base
+import History
 import Region
 import Scheduler
 import State
 import Wire
 import Workload
 
-/// Carries out the scheduler's `ReleasePreparation`s on the leader: has nodes fetch images, and then lets the
-/// deployment begin or fails it.
+/// Carries out the scheduler's `ReleasePreparation`s on the leader: has nodes fetch images, saves the volumes before a
+/// migration, and then lets the deployment begin or fails it.
 ///
 /// Nothing of this is stored. A new leader evaluates the deployments that have placed nothing, and so asks the nodes
 /// again, whose pulls have gone on meanwhile.
@@ -22,6 +23,7 @@ struct ReleasePreparer {
   private var releases: [DeploymentID: Release] = [:]
   /// `ReleasePreparation.nodes` of the unfinished deployments whose images are in place.
   private var prepared: [DeploymentID: [String: RecordID<NodeProfile>]] = [:]
+  var snapshots: MigrationSnapshots = MigrationSnapshots()
   /// When `step` has work.
   private(set) var deadline: Instant?
 
@@ -58,7 +60,9 @@ struct ReleasePreparer {
   }
 
   mutating func deploymentChanged(_ id: DeploymentID, _ deployment: Deployment?) {
-    if deployment?.status.isFinal != false { prepared[id] = nil }
+    guard deployment?.status.isFinal != false else { return }
+    prepared[id] = nil
+    snapshots.forget(id)
   }
 
   /// Calls the nodes whose turn has come, and ends the preparations that are decided.
@@ -89,9 +93,14 @@ struct ReleasePreparer {
       } else if images.keys.contains(where: { state.node(NodeID($0))?.takesWork != true }) {
         // The evaluation alone is needed: its plan chooses other nodes.
       } else if waiting.isEmpty {
-        prepared[id] = release.preparation.nodes
-        if deployment.status == .running {
-          change.update = DeploymentUpdate(id, .running, deployment.runningDescription)
+        switch snapshot(before: release.preparation.migrations, in: deployment, of: job, &core, &effects) {
+        case .pending: continue
+        case .failed(let reason): Self.fail(deployment, because: reason, in: &change, state)
+        case .done:
+          prepared[id] = release.preparation.nodes
+          if deployment.status == .running {
+            change.update = DeploymentUpdate(id, .running, deployment.runningDescription)
+          }
         }
       } else {
         for node in waiting.prefix(Self.nodesAtOnceMax) { call(node, for: id, of: job, &core, &effects) }
@@ -103,6 +112,33 @@ struct ReleasePreparer {
     }
     deadline = releases.isEmpty ? nil : core.now.instant + Self.retryInterval
     return outcome
+  }
+
+  /// It comes last, so that little is written between the snapshot and the migration.
+  private mutating func snapshot(
+    before steps: [String], in deployment: Deployment, of job: Job, _ core: inout ServerCore, _ effects: inout Effects
+  ) -> MigrationSnapshots.Outcome {
+    guard !steps.isEmpty, let policy = MigrationSnapshots.policy(of: job, in: core.replica.state) else { return .done }
+    let work = "the snapshot before " + steps.joined(separator: " and ")
+    switch snapshots.outcome(for: deployment.id, of: job, core) {
+    case .done: return .done
+    case .failed(let reason) where policy == .required:
+      return .failed("\(work) has failed (\(reason.prefix(600))); to go on without it, add -lose \(JobRisk.snapshot)")
+    case .failed(let reason):
+      let text = "runs the migration of version \(job.version) without a snapshot"
+      TimelineService.tell(TimelineEntry(text, of: job.key, by: "", detail: reason, at: core.now.wall), &core)
+      return .done
+    case .pending:
+      // By this phase, `Turns` lets the backup go first.
+      let phase = DeploymentPhase.awaitingTurn(work: work)
+      guard deployment.status == .running, deployment.phase != phase else { return .pending }
+      var change = DeploymentChange(deployment.id)
+      change.update = DeploymentUpdate(deployment.id, .running, phase.description)
+      change.time = GoTime(core.now.wall)
+      core.writeInternal(.deploymentStatus, change, &effects)
+      core.recordChange(to: [.job(job.key)])
+      return .pending
+    }
   }
 
   private static func fail(

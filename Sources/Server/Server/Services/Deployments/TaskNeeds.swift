@@ -15,6 +15,8 @@ struct StoredReleaseNeeds: ReleaseNeeds, Sendable {
 
   func earlierWork(than job: Job) -> String? { Turns(state, volumeActivities).awaited(byReleaseOf: job) }
 
+  func takesSnapshot(before job: Job) -> Bool { MigrationSnapshots.policy(of: job, in: state) != nil }
+
   func preparedNodes(of deployment: DeploymentID) -> [String: RecordID<NodeProfile>]? { prepared[deployment] }
 
   func missingSecret(of group: JobGroup, in job: Job) -> String? {
@@ -131,6 +133,8 @@ struct TaskNeeds {
     else { return nil }
     (image.image, image.username, image.password, image.pullTimeout) = (name, username, password, timeout)
     image.forcesPull = [true, "true"].contains(config["force_pull"] ?? .null)
+    // A new release must not succeed with the former image. Going back, and a restart, must work without the registry.
+    image.refusesStale = job.origin == nil && !job.isRestart
     image.toleratesLoginFailure = [true, "true"].contains(config["auth_soft_fail"] ?? .null)
     return image
   }

@@ -21,6 +21,7 @@ struct JobDraft: Sendable {
   var gatewayEntries: [JSONValue] = []
   /// For a dry run.
   var wantsDiff = false
+  var risks: [JobRisk] = []
   var nextLaunch: GoTime?
 }
 
@@ -110,6 +111,7 @@ struct JobAdmitter: Sendable {
         if !errors.isEmpty { throw JobRejection("with its preserved resources: " + RequestError.list(errors)) }
       }
     }
+    try judge(&job, consent: request.consent, warnings: &warnings)
     var draft = try draft(job)
     if repeatsFailedRelease(draft) { draft.isUnchanged = false }
     draft.file = VersionService.submission(request.source, limit: sourceBytesMax, warnings: &warnings)
@@ -121,10 +123,12 @@ struct JobAdmitter: Sendable {
   }
 
   mutating func plan(_ request: JobRegisterRequest) throws(JobRejection) -> Result {
-    let (job, _, warnings) = try admit(request, orElse: "Job required for plan")
+    let (job, stored, warnings) = try admit(request, orElse: "Job required for plan")
     var draft = try draft(job)
     if repeatsFailedRelease(draft) { draft.isUnchanged = false }
-    draft.warnings = warnings
+    let judge = JobJudge(job: job, stored: stored, state: state)
+    draft.risks = judge.risks()
+    draft.warnings = draft.risks.isEmpty ? warnings : warnings.adding(judge.risks(withDataRisks: false))
     draft.wantsDiff = request.wantsDiff
     if let periodic = job.periodic, periodic.isEnabled,
       let launch = PeriodicSchedule(periodic, zones: zones)?.next(after: now)
@@ -151,9 +155,13 @@ struct JobAdmitter: Sendable {
     // The new version gets the job file of the version that is restored.
     reverted.version = number
     if let current: Job = state.job(request.key) { reverted.inheritKeptPaths(from: current.definition) }
+    if request.body.skipsCanaries {
+      try submitter?.requireSubmitting(in: request.key.namespace)
+      reverted.skipCanaries()
+    }
     // Validate again: the job's namespace or pool may be gone, or a limit lowered. A dispatched job could never be
     // submitted as it is, so only the restrictions of its namespace apply to it.
-    let (_, errors, warnings) = try canonicalizeAndValidate(reverted, isMerged: true)
+    var (_, errors, warnings) = try canonicalizeAndValidate(reverted, isMerged: true)
     var refusals = errors
     if state.job(request.key)?.isDispatched == true {
       refusals = state.namespace(request.key.namespace)?.capabilities?.allViolations(by: reverted) ?? []
@@ -163,6 +171,7 @@ struct JobAdmitter: Sendable {
     if !refusals.isEmpty, !seesJob { refusals = ["version \(number) is no longer valid; read-job shows why"] }
     if !refusals.isEmpty { throw JobRejection(RequestError.list(refusals)) }
     try repeatUndoneSteps(of: &reverted)
+    try judge(&reverted, origin: .revert, consent: request.body.consent, warnings: &warnings)
     var draft = try draft(reverted, isCopy: true, origin: .revert)
     draft.gatewayEntries = GatewayEntries.bodies(of: reverted)
     if seesJob { draft.warnings = warnings }
@@ -192,7 +201,11 @@ struct JobAdmitter: Sendable {
     if count > Int64(state.job(request.key)?.specification.group(wanted.group)?.count ?? .max) {
       try checkLimits(of: scaled)
     }
-    return .draft(try draft(scaled, isCopy: true, origin: marksScalings ? .scaling : nil))
+    var warnings = ""
+    try judge(&scaled, origin: .scaling, consent: wanted.consent, warnings: &warnings)
+    var draft = try draft(scaled, isCopy: true, origin: marksScalings ? .scaling : nil)
+    if submitter?.seesStoredJobs(in: request.key.namespace) ?? true { draft.warnings = warnings }
+    return .draft(draft)
   }
 
   mutating func restart(_ request: JobRequest<JobQuery>) throws(JobRejection) -> Result {
@@ -205,6 +218,8 @@ struct JobAdmitter: Sendable {
     restarted.markRestart(
       of: Set(restartsSteps ? job.groups.map { $0.name } : request.body.groups), as: job.version &+ 1)
     if request.body.groups.contains(where: job.specification.order.isStep) { try repeatUndoneSteps(of: &restarted) }
+    // A restart has no way to consent, and must not depend on the backups.
+    restarted.releaseBlock?.snapshot = submitter == nil ? "" : MigrationSnapshots.Policy.optional.rawValue
     return .draft(try draft(restarted, isCopy: true))
   }
 
@@ -263,6 +278,26 @@ struct JobAdmitter: Sendable {
 
   // MARK: Steps
 
+  /// Refuses an application's change unless each loss has consent, and adds the risks of another job to `warnings`. The
+  /// leader's own changes, such as the return to a stable version, must not fail, and are not judged.
+  private func judge(_ job: inout JobDefinition, origin: JobOrigin? = nil, consent: [String], warnings: inout String)
+    throws(JobRejection)
+  {
+    job.releaseBlock?.snapshot = ""
+    guard let submitter else { return }
+    job.origin = origin
+    let stored = state.job(job.key)?.definition
+    let judge = JobJudge(job: job, stored: stored, state: state)
+    guard recordsReleases, job.releaseBlock != nil || stored?.releaseBlock != nil else {
+      // Only a scaling is not validated.
+      warnings = warnings.adding(judge.risks(withDataRisks: origin == .scaling))
+      return
+    }
+    try judge.requireConsent(consent, seesJob: submitter.seesStoredJobs(in: job.namespace))
+    let mayFail = consent.contains(JobRisk.snapshot) || consent.contains(JobRisk.everything)
+    job.releaseBlock?.snapshot = (mayFail ? MigrationSnapshots.Policy.optional : .required).rawValue
+  }
+
   /// Builds the job as the state would store it. `isCopy` marks a job derived from a stored version: it keeps that
   /// version's number for now, which tells the state store whose job file to attach.
   private mutating func draft(_ definition: JobDefinition, isCopy: Bool = false, origin: JobOrigin? = nil)
@@ -274,8 +309,6 @@ struct JobAdmitter: Sendable {
     if !recordsReleases {
       definition.tree["Release"] = nil
     } else if definition.releaseBlock != nil || stored?.specification.definition.releaseBlock != nil {
-      // The leader's own return to a stable version must not fail.
-      if submitter != nil { try ApplicationGuards.check(definition, replacing: stored?.definition, in: state) }
       definition.recordRelease(after: state.versions(of: definition.key).map(\.definition))
     }
     if let submitter { definition.author = submitter.author }
@@ -396,7 +429,7 @@ struct JobAdmitter: Sendable {
       hasNodePool: { [state] in $0.isEmpty || state.nodePool($0) != nil }, zones: zones,
       regularExpressionError: { patternErrors[$0] })
     var validationResult = admission.validationResult(on: job, in: validationContext)
-    validationResult.warnings += warnings + DataRisks.sentences(for: job)
+    validationResult.warnings += warnings + DataRisks.all(in: job).map(\.text)
     validationResult.warnings += DiscoveryWarnings.warnings(for: job, in: state)
     validationResult.warnings += AmbiguousNames.warnings(for: job, in: state)
     validationResult.warnings += SeparationService.warnings(for: job, by: submitter, hasNetwork: hasNetwork, in: state)
@@ -425,5 +458,12 @@ struct JobAdmitter: Sendable {
     let hasGateway = job.groups.contains { $0.tasks.isEmpty && $0.services.contains { $0.has(\.connect) } }
     if errors.isEmpty || hasGateway, let text = RequiredFeature.refusal(of: job, in: state) { errors = [text] }
     return (job, errors, validationResult.warningText)
+  }
+}
+
+extension String {
+  /// These warnings, with a further line for each risk.
+  fileprivate func adding(_ risks: [JobRisk]) -> String {
+    ((isEmpty ? [] : [self]) + risks.map(\.text)).joined(separator: "\n")
   }
 }

@@ -42,6 +42,7 @@ struct JobDryRuns {
     var reply = JobPlanReply()
     reply.nextLaunch = draft.nextLaunch
     reply.warnings = draft.warnings
+    reply.risks = draft.risks
     reply.jobModifyIndex = stored?.jobModifyIndex ?? 0
     // The number is random and not a counter, because the result of a dry run from an earlier term may still arrive.
     let number = effects.random.next()

@@ -28,10 +28,17 @@ struct JobSubmitter: Sendable {
     try require(.namespace([.sentinelOverride]), in: namespace)
   }
 
+  /// For a change that only somebody who may post any job could otherwise make.
+  func requireSubmitting(in namespace: String) throws(JobRejection) {
+    try require(Self.submitting, in: namespace)
+  }
+
+  private static let submitting: Permission = .namespace([.submitJob, .registerJob])
+
   /// Whether each of the checks above would decide alike for `current`, in the namespaces among `subjects`.
   func hasSameRights(as current: Caller, about subjects: [PendingWrites.Subject]) -> Bool {
     let other = JobSubmitter(caller: current, permission: permission, author: author)
-    let permissions: [Permission] = [permission, .namespace([.sentinelOverride])]
+    let permissions: [Permission] = [permission, .namespace([.sentinelOverride]), Self.submitting]
     guard isLimitedToNamespaces == other.isLimitedToNamespaces else { return false }
     return subjects.allSatisfy { subject in
       guard case .namespace(let name) = subject else { return true }

@@ -280,6 +280,7 @@ struct VolumeDataService: Service {
     _ volumes: VolumeService, _ images: inout ImageService, _ planning: inout PlanningService, _ core: inout ServerCore,
     _ effects: inout Effects
   ) -> Bool {
+    if planning.preparer.snapshots.hasRequests { queueSnapshots(for: &planning, &core, &effects) }
     guard mayAdvance, !queue.entries.isEmpty, core.region.raft.role == .leader else { return false }
     for index in queue.entries.indices {
       var entry = queue.entries[index]
@@ -300,6 +301,17 @@ struct VolumeDataService: Service {
     mayAdvance = queue.removeEnded(applied: core.replica.appliedIndex, using: &effects.random)
     core.volumeActivities = queue.activities
     return true
+  }
+
+  @inline(never)
+  private mutating func queueSnapshots(
+    for planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    planning.preparer.snapshots.enqueue { change in
+      let node = try? BackupCatalog(core.replica.state).history(of: change.volumeID)?.volume.node
+      return queue.add(change, on: node, isManual: true, using: &effects.random)
+    }
+    queueChanged(&core)
   }
 
   /// The schedule has asked already for the changes that it begins.
