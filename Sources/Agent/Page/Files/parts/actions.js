@@ -6,7 +6,7 @@ import {capital, commandLine, instanceName, listed, plural, short, toBase64} fro
 import {go, jobLink, link, path} from '../core/router.js';
 import {NODE_WRITE, capability, has} from '../core/session.js';
 import {hasCanaries, ofChanging, ofDraining, ofForcing, ofForgetting, ofRestarting, ofRestartingInPlace, ofStopping,
-  risksOf, versionsOf} from './consequences.js';
+  versionsOf} from './consequences.js';
 import {restartInTurn} from './restart.js';
 import {checkbox, field} from './widgets.js';
 
@@ -97,37 +97,29 @@ export const restartJob = job => ({
   run: ({batch, isInPlace}) => isInPlace ? restartInTurn(job, Number(batch)) : post(jobPath(job, '/rolling-restart')),
 });
 
-/** The user has seen these risks in the dialog, and accepts them by confirming it. */
-const consent = (job, query) => (risksOf(job, query).data ?? []).map(({Name}) => Name).filter(Boolean);
-const scaleQuery = (group, count) => ({group: group.Name, count: `${Math.trunc(Number(count))}`});
-
 export const scaleGroup = (job, group) => ({
   label: 'Scale', title: `Scale ${job.TaskGroups.length > 1 ? `${group.Name} of ` : ''}${job.ID}`,
   done: `${job.ID} is being scaled.`,
   needs: submit(job, 'scale-job'), values: {count: group.Count}, asks: true,
   effect: () => `It now has ${plural(group.Count, 'instance')}. The file keeps its own count, which returns when the ` +
     'file is deployed again.',
-  warnings: ({count}) => ofChanging(job, scaleQuery(group, count)),
+  warnings: values => ofChanging(job, {group: group.Name, count: `${Math.trunc(Number(values.count))}`}, values),
   fields: values => field('Instances', values, 'count',
     {type: 'number', min: group.Scaling?.Min ?? 0, max: group.Scaling?.Max, required: true, autofocus: true}),
   command: ({count}) => nomad(job, 'scale', operand(job.ID), `${group.Name}=${count}`),
-  run: ({count}) => post(jobPath(job, '/scale'),
-    {Count: Number(count), Target: {Group: group.Name}, Lose: consent(job, scaleQuery(group, count))}),
+  run: ({count, Lose}) => post(jobPath(job, '/scale'), {Count: Number(count), Target: {Group: group.Name}, Lose}),
 });
-
-const revertQuery = (version, skips) => ({version: `${version}`, skip_canaries: `${Boolean(skips)}`});
 
 export const revertJob = (job, version) => ({
   label: 'Revert', title: `Revert ${job.ID} to v${version}`, done: `${job.ID} goes back to v${version}.`,
   needs: submit(job, 'revert-job'),
   effect: () => `The job gets a new version that equals v${version}.`,
-  warnings: ({skips}) => ofChanging(job, revertQuery(version, skips)),
+  warnings: values => ofChanging(job, {version: `${version}`, skip_canaries: `${Boolean(values.skips)}`}, values),
   fields: values => hasCanaries(versionsOf(job).data?.Versions.find(each => each.Version === version)) &&
     has(submit(job, 'register-job')) && checkbox('Skip the canaries', values, 'skips'),
   command: ({skips}) => nomad(job, 'rollback', skips && '-skip-canary', operand(job.ID), version),
-  run: ({skips}) => post(jobPath(job, '/revert'), {
-    JobID: job.ID, JobVersion: version, SkipCanaries: Boolean(skips), Lose: consent(job, revertQuery(version, skips)),
-  }),
+  run: ({skips, Lose}) =>
+    post(jobPath(job, '/revert'), {JobID: job.ID, JobVersion: version, SkipCanaries: Boolean(skips), Lose}),
 });
 
 export const rescheduleJob = job => ({

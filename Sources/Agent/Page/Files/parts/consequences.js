@@ -184,9 +184,12 @@ export const ofSaving = (variable, {changed, removed}, take) => foresee([
 export const ofPurging = variable => foresee([jobsOfVariable(variable)], jobs => !jobs.length ? []
   : [`Tasks of ${ids(jobs)} read it, and cannot start without it.`]);
 
-/** Loads what the servers say about a revert or a scaling; `query` describes it. */
-export const risksOf = (job, query) => load(within(job, path`job/${job.ID}/risks`, query), jobStamp(job));
-export const ofChanging = (job, query) => foresee([risksOf(job, query)], risks => risks.map(({Text}) => `${Text}.`));
+/** What the servers say about a revert or a scaling. Confirming accepts it, so the names go into `values.Lose`. */
+export const ofChanging = (job, query, values) =>
+  foresee([load(within(job, path`job/${job.ID}/risks`, query), jobStamp(job))], risks => {
+    values.Lose = risks.map(({Name}) => Name).filter(Boolean);
+    return risks.map(({Text}) => `${Text}.`);
+  });
 
 const liveRuns = job => load(within(job, 'jobs',
   {prefix: `${job.ID}/`, filter: `ParentID == ${literal(job.ID)} and Status != "dead"`, per_page: 50}));
