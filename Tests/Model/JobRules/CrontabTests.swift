@@ -2,7 +2,8 @@ import Base
 import JobRules
 import Testing
 
-/// The schedule of a service means what crontab(5) of Debian says, and otherwise what it reads like.
+/// The schedule of a service means what it means to Debian's cron 3.0pl1. That never runs a range that wraps, such as
+/// `22-1`, which here means what it reads like.
 @Suite struct CrontabTests {
   private let zones = TimeZones { _ in nil }
 
