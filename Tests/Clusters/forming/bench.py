@@ -12,12 +12,14 @@ TLS = "/etc/nomadd.d/tls"
 def test_the_load_tool_leaves_nothing(options):
     host.prepare(options.bin)
     server = Host("server")
-    server.run("nomadd init --client --private-network off")
-    server.await_cluster([server], [server])
 
     def bench(words):
         return json.loads(server.run(f"{options.bin}/nomad-bench {words} -json - 2>errors || [ $? = 2 ]"))
 
+    # It starts agents of its own on the default ports.
+    expect(bench("gossip -rounds 1 -duration 50ms")[0]["peer"], "libuv echo")
+    server.run("nomadd init --client --private-network off")
+    server.await_cluster([server], [server])
     for method in "ping", "heartbeat":
         report = bench(f"rpc -method {method} -connections 1 -streams 4 -duration 1s -warm-up 100ms")
         expect((report["method"], report["errors"]), (method, 0))
@@ -27,7 +29,6 @@ def test_the_load_tool_leaves_nothing(options):
     expect(bench("load -clients 5 -duration 2s -report first")["stages"][0]["clients"], 5)
     expect(len(bench("compare first.json first.json")), 2)
     expect(bench("form -servers 1 -rounds 1 -settle 10ms")["failures"], [])
-    expect(bench("gossip -rounds 1 -duration 50ms")[0]["peer"], "libuv echo")
     expect_in(server.run(f"""eval "$(nomadd env)"; {options.bin}/nomad-bench scale -address 127.0.0.1:4647 -https \\
         -ca-cert $NOMAD_CACERT -client-cert {TLS}/agent.pem -client-key {TLS}/agent-key.pem -token $NOMAD_TOKEN""", 1),
               "has real hosts")

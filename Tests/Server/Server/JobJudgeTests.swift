@@ -85,6 +85,14 @@ import Wire
     _ = try server.call(.jobRevert, ["JobID": "shop", "JobVersion": 0, "Lose": ["g"]])
   }
 
+  @Test func `a file with a former image needs consent too, and the upgrade after it none`() throws {
+    _ = try server.call(.jobRegister, application(image: "db:1"))
+    _ = try server.call(.jobRegister, application())
+    #expect(try refusal(.jobRegister, application(image: "db:1")).contains("-lose g"))
+    _ = try server.call(.jobRegister, application(image: "db:1", lose: ["g"]))
+    _ = try server.call(.jobRegister, application())
+  }
+
   @Test func `a revert tells of counts and canaries, and can skip the canaries`() throws {
     _ = try server.call(.jobRegister, application(count: 3, volume: nil, canary: 1, isDeployed: false))
     _ = try server.call(.jobRegister, application(count: 4, volume: nil, isDeployed: false))

@@ -1,6 +1,7 @@
 import Base
 import Client
 import State
+import Wire
 import Workload
 
 /// A cluster that nobody attends to: its clients fall silent, and a group replaces its servers. No task may stop unless
@@ -29,10 +30,22 @@ extension AccidentScenario {
       // The other client has room for the service, but not for the system job.
       before[0] = before[0].filter { leader?.server?.state.allocation($0.allocation)?.jobKey.id == "everywhere" }
     }
+    if silence == .long {
+      // The client that returns first may get the successors of the other's instances.
+      before = before.map { $0.filter { !hasSuccessorElsewhere($0.allocation) } }
+    }
     // A group needs servers that can spare one, and user data that lets a new one in.
     if servers.count > 1, stranger == nil, !isSecure || usesSecret { runGroup() }
     guard !zip(before, clients).allSatisfy({ $0.isSubset(of: $1.tasks) }) else { return }
     simulation.checker.violation("an instance was stopped without a replacement or an order")
+  }
+
+  private func hasSuccessorElsewhere(_ id: AllocationID) -> Bool {
+    guard let state = leader?.server?.state, let former = state.allocation(id) else { return false }
+    return state.allocations(of: former.jobKey).contains {
+      $0.name == former.name && $0.createIndex > former.createIndex && $0.nodeID != former.nodeID
+        && $0.clientStatus == .running && former.job?.type == .service
+    }
   }
 
   /// Demands that each client runs the system job, and that the service has its two instances.

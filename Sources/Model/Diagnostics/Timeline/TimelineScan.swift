@@ -114,7 +114,10 @@ public struct TimelineScan: Sendable {
     else { return }
     let seconds = max(0, exit.time.unixSeconds - task.startedAt.wall.unixSeconds)
     let text = "finished after \(GoDuration.text(.seconds(seconds))) with exit code \(exit.details["exit_code"] ?? "0")"
-    entries.append(TimelineEntry(.run, text, allocation, of: job, at: task.startedAt.wall))
+    var entry = TimelineEntry(.run, text, allocation, of: job, at: task.startedAt.wall)
+    // Other runs are counted together.
+    entry.key += "/\(allocation.id)"
+    entries.append(entry)
   }
 
   /// Adds that an allocation has taken the place of another, unless only a release is the reason. `node` is that of

@@ -77,6 +77,8 @@ public struct ReleaseHistory {
       job.changeEach(\.groups) { group in
         var meta: JSONObject = group[json: \.meta].object ?? JSONObject()
         meta[JobDefinition.restoreKey] = nil
+        // A pause is a schedule's scaling.
+        if let schedule = group.schedule { meta[GroupSchedule.key] = .string(schedule.text(isPaused: false)) }
         group[json: \.meta] = .object(meta)
         group[json: \.count] = .null
       }

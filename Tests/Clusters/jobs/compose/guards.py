@@ -89,6 +89,9 @@ def a_port_is_open_only_for_its_protocol(host):
 def a_paused_schedule_does_not_run_and_makes_up_nothing(host):
     app = Folder(host, "bills", '  bill: {image: "busybox:1", command: "true", x-schedule: "* * * * *"}\n' + web([]))
     expect_in(app.run("nomad deploy"), "scheduled: * * * * * UTC, next at ")
+    change(app, "web: {", "web: {environment: {BAD: one}, ")
+    app.run("nomad deploy; nomad scale bills bill=0")
+    expect_in(app.run("nomad rollback bills"), "to version 0", "bill is resumed")
     expect_in(app.run("nomad scale bills bill=0"), "bill is paused")
 
     def runs():

@@ -79,7 +79,7 @@ def test_what_compose_denies_stays_denied(package, options):
     host.await_cluster([host], [host])
     host.run("nomad ingress init -email you@example.com -domain example.com -acme-server https://127.0.0.1:14000/dir")
     # Nor does a deployer of all namespaces get the ingress's keys.
-    token = json.loads(host.run("nomad acl token create -name ci -policy deployer -json"))["SecretID"]
+    token = json.loads(host.run("nomad acl token create -name ci -policy deployer -json 2>/dev/null"))["SecretID"]
     host.run(f"NOMAD_TOKEN={token} nomad var put own A=1")
     path = json.loads(host.run("nomad var list -namespace ingress -out json"))[0]["Path"]
     expect_in(host.run(f"NOMAD_TOKEN={token} nomad var get -namespace ingress {path}", 1), "403")

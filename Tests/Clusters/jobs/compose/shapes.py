@@ -172,7 +172,8 @@ def a_count_that_does_not_fit_is_refused_at_once(site):
     site.deploy("crowd", script("db", "sleep 999", f"{idle}, volumes: ['data:/data']")
                 + script("heavy", "sleep 999", f"{idle}, mem_reservation: 300m, depends_on: [db]"),
                 "volumes: {data: {}}")
-    expect_in(site.run("timeout 60 nomad scale crowd db=2", 1), "db stays at 1", "has a writer", "replicas: 2")
+    for command in ("scale crowd db=2", "job scale crowd db 2"):
+        expect_in(site.run(f"timeout 60 nomad {command} </dev/null", 1), "allows one writer", "replicas: 2")
     expect_in(site.run("timeout 60 nomad scale crowd heavy=90", 1), "heavy stays at 1", "memory", "add a host")
     expect_in(site.run("nomad scale crowd heavy=2"), "Version 1 is running")
     site.run("nomad remove -yes crowd")

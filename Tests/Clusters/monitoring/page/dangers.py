@@ -35,7 +35,7 @@ DANGERS = {
 def test_every_way_meets_the_same_judge(options):
     browser, cluster = start(options)
     node = NODE.replace(', "127.0.0.2:4647", "127.0.0.3:4647"', "") % (4000, 4096)
-    host = agent(cluster.program, "ash", 1, node + SERVER % (1, "")).start()
+    host = agent(cluster.program, "ash", 1, node + SERVER % (1, " job_tracked_versions = 20\n")).start()
     wait("the node", lambda: [each["Status"] for each in host.ask("nodes")] == ["ready"])
     host.await_root_key()
 

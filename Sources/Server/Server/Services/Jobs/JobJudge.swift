@@ -19,7 +19,8 @@ struct JobJudge {
   /// The refusals first. Validation warns of the `DataRisks` by itself, so they can be left out.
   func risks(withDataRisks: Bool = true) -> [JobRisk] {
     guard job.parentID.isEmpty, !job.isStopped else { return [] }
-    return (withDataRisks ? addedDataRisks : []) + sharedName + droppedHosts + droppedVolumes + olderImages
+    return (withDataRisks ? addedDataRisks : []) + blockedWriters + sharedName + droppedHosts + droppedVolumes
+      + olderImages
   }
 
   /// `consent` is a request's `Lose`. The texts quote the stored job, so a caller who may not read that gets none.
@@ -44,6 +45,28 @@ struct JobJudge {
     let all = DataRisks.all(in: job)
     let known = all.isEmpty ? [] : stored.map(DataRisks.all) ?? []
     return all.filter { risk in !known.contains { $0.code == risk.code && $0.name == risk.name } }
+  }
+
+  /// Instances that would wait for ever, and hold up the job's release meanwhile.
+  private var blockedWriters: [JobRisk] {
+    guard let stored else { return [] }
+    return job.groups.compactMap { group in
+      guard group.count > 1, !group.volumes.isEmpty, let former = stored.groups.first(where: { $0.name == group.name }),
+        former.count <= 1,
+        let volume = group.mountedVolumes.first(where: { volume in
+          volume.accessMode == "single-node-single-writer" && !volume.isReadOnly && !volume.isPerAllocation
+            && volumes(named: volume.source).count == 1
+        })
+      else { return nil }
+      let remedy =
+        stored.isCompose
+        ? "set 'deploy: {replicas: \(group.count)}' in the Compose file, and deploy it"
+        : "give the volume the access_mode single-node-multi-writer"
+      let text =
+        "the volume \(volume.source) allows one writer, so no further instance of \(group.name) would start; if they "
+        + "can share its files, unlike a database, \(remedy)"
+      return JobRisk(.secondWriter, of: "\(group.name):\(volume.source)", text)
+    }
   }
 
   /// A caller finds every service of a name that admits it, so a copy would answer some of its original's requests.
@@ -82,7 +105,7 @@ struct JobJudge {
     guard let stored, stored.groups.contains(where: { !$0.volumes.isEmpty }) else { return [] }
     let wanted = Set(job.groups.flatMap { $0.volumes.values }.map { $0.source })
     let dropped = stored.groups.flatMap { group in
-      let mounted = Set(group.tasks.flatMap { $0.volumeMounts }.map { $0.volume })
+      let mounted = group.mountedVolumes.map { $0.name }
       return group.volumes.values.filter {
         !wanted.contains($0.source) && (mounted.contains($0.name) || holdsData($0.source))
       }.map { $0.source }
@@ -93,22 +116,37 @@ struct JobJudge {
   }
 
   private func holdsData(_ name: String) -> Bool {
-    state.hostVolumes.contains { volume in
-      volume.config.namespace == job.namespace && volume.config.name == name
-        && volume.node.flatMap(state.node)?.keptContent(ofVolume: volume.config.id) == .data
-    }
+    volumes(named: name).contains { $0.node.flatMap(state.node)?.keptContent(ofVolume: $0.config.id) == .data }
+  }
+
+  private func volumes(named name: String) -> [HostVolume] {
+    state.hostVolumes.filter { $0.config.namespace == job.namespace && $0.config.name == name }
   }
 
   /// An application's own builds go back with every rollback, so only an image from a registry counts.
   private var olderImages: [JobRisk] {
-    guard job.origin == .revert, let stored else { return [] }
-    return stored.groups.ahead(of: job.groups).filter { newer, _ in
+    guard let stored, stored.groups.contains(where: { !$0.volumes.isEmpty }) else { return [] }
+    return stored.groups.ahead(of: job.groups).filter { newer, older in
       newer.tasks.allSatisfy { $0.meta[ImageReference.metaKey] == nil }
+        && (job.origin == .revert || firstVersion(with: older) < firstVersion(with: newer))
     }.map { newer, older in
       let image = older.images.first?.prefix { $0 != "@" } ?? ""
       let text = "\(newer.name) goes back to \(image), which may refuse the files that its present image has written"
       return JobRisk(.olderImage, of: newer.name, text)
     }
+  }
+
+  /// A tag does not tell which image is older, but the job's history does.
+  private func firstVersion(with group: JobGroup) -> UInt64 {
+    state.versions(of: job.key).last { $0.specification.group(group.name)?.images == group.images }?.version ?? .max
+  }
+}
+
+extension JobGroup {
+  /// Without those that only keep a container's paths.
+  fileprivate var mountedVolumes: [VolumeRequest] {
+    let labels = Set(self.tasks.flatMap { $0.volumeMounts }.map { $0.volume })
+    return self.volumes.values.filter { labels.contains($0.name) }
   }
 }
 

@@ -41,7 +41,9 @@ struct RiskPreview {
       changed.origin = .scaling
       remarks = self.remarks(onScaling: request.group, to: request.count)
     }
-    return JobJudge(job: changed, stored: stored, state: state).risks() + remarks.map { JobRisk(.remark, of: "", $0) }
+    let risks = JobJudge(job: changed, stored: stored, state: state).risks()
+    if risks.contains(where: { $0.severity == .refusal }), request.version == nil { return risks }
+    return risks + remarks.map { JobRisk(.remark, of: "", $0) }
   }
 
   private func remarks(onScaling name: String, to count: Int64) -> [String] {
@@ -72,6 +74,9 @@ struct RiskPreview {
     for group in target.groups {
       if let now = current.specification.group(group.name)?.count, now != group.count {
         remarks.append("The count of \(group.name) goes from \(now) to \(group.count)")
+      }
+      if let paused = group.schedule?.isPaused, current.specification.group(group.name)?.schedule?.isPaused == !paused {
+        remarks.append("The schedule of \(group.name) is \(paused ? "paused" : "resumed"), as it was then")
       }
       // Under `ReleaseRules` canaries are the usual way, and take seconds.
       guard let update = group.update, update.canary > 0, group.releaseRules?.switchesOnce != true else { continue }
