@@ -58,7 +58,9 @@ struct BuiltInPolicy: Equatable {
     lines += ["  variables {", "    path \"*\" { capabilities = \(Self.list(variableRights)) }", "  }", "}"]
     // The ingress has the keys of all certificates and the DNS provider's token, which its jobs could read too.
     if isEverywhere, kind == .deployer {
-      lines += ["namespace \"ingress\" {", "  policy = \"read\"", "  capabilities = \(Self.list(["read-logs"]))", "}"]
+      lines += ["namespace \"ingress\" {", "  policy = \"read\"", "  capabilities = \(Self.list(["read-logs"]))"]
+      // Variables are matched apart from their namespace, so without this rule that of `*` would apply.
+      lines += ["  variables {", "    path \"*\" { capabilities = \(Self.list(["list"])) }", "  }", "}"]
     }
     // Host volume rules are not namespaced, so match a name prefix. Two hyphens keep `shop` from matching `shop-eu`.
     if kind != .viewer { lines.append("host_volume \"\(namespace.map { $0 + "--" } ?? "")*\" { policy = \"write\" }") }
