@@ -82,7 +82,7 @@ def test_what_compose_denies_stays_denied(package, options):
     token = json.loads(host.run("nomad acl token create -name ci -policy deployer -json 2>/dev/null"))["SecretID"]
     host.run(f"NOMAD_TOKEN={token} nomad var put own A=1")
     path = json.loads(host.run("nomad var list -namespace ingress -out json"))[0]["Path"]
-    expect_in(host.run(f"NOMAD_TOKEN={token} nomad var get -namespace ingress {path}", 1), "403")
+    expect_in(host.run(f"NOMAD_TOKEN={token} nomad var get -namespace ingress {path}", 1), "Permission denied")
     refused = []
     for app, place, port, (pages, has_port) in cases:
         expect("/admin/ " in pages, False)
