@@ -164,7 +164,9 @@ public final class RollbackScenario: Scenario, TaskObserver {
   }
 
   private func change(_ suffix: String, _ body: String) -> Bool {
-    simulation.demandSuccess("PUT", Self.jobPath + suffix, Array(body.utf8))
+    // These servers cannot save their own state, so the backup before a migration ends with a failure.
+    let consenting = body == "{}" ? body : #"{"Lose": ["snapshot"], "# + body.dropFirst()
+    simulation.demandSuccess("PUT", Self.jobPath + suffix, Array(consenting.utf8))
     simulation.run(until: simulation.now + .seconds(1))
     return demandLatestRelease()
   }
