@@ -32,7 +32,8 @@ struct JobJudge {
     if first.severity == .loss {
       let shown = open.prefix(Self.risksMax)
       reason = shown.map(\.text).joined(separator: ", and ") + "; to accept that, add "
-      reason += shown.map { "-lose " + $0.name }.joined(separator: " ") + ", or give the names in the API's Lose"
+      reason +=
+        shown.map { "-lose " + $0.name.shellQuoted }.joined(separator: " ") + ", or give the names in the API's Lose"
     }
     if !seesJob { reason = "the change endangers data or visitors; a token with read-job shows how" }
     throw JobRejection("nothing was changed, because " + reason, status: 400)

@@ -105,8 +105,9 @@ struct RiskPreview {
         }
         guard let found, !history.needsManagement, instants.insert(found.time).inserted else { return nil }
         let id = found.id.prefix(8)
+        let name = history.volume.config.name.shellQuoted
         return "Snapshot \(id) has the data from before version \(later.version). To go back to it, and lose all that "
-          + "was written since, run 'nomad volume restore \(scope)-snapshot \(id) \(history.volume.config.name)'"
+          + "was written since, run 'nomad volume restore \(scope)-snapshot \(id) \(name)'"
       }
       if !lines.isEmpty { return lines }
     }
