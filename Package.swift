@@ -93,7 +93,7 @@ let package = Package(
     shim("CLogSearch", ["CRE2"], linking: ["re2", "m"]),
     shim("CJobFile", ["CMPFR", "COpenSSL"], linking: ["mpfr", "gmp", "crypto", "crypt", "m"]),
 
-    module("Support/Base"),
+    module("Support/Base", ["CZlib"]),
     module("Support/SavedText"),
     module("Support/Descriptors", ["SavedText"]),
     module("Support/Subreaper", ["CSubreaper"]),

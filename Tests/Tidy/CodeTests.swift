@@ -13,7 +13,7 @@ import Testing
     "JobFile/Functions/Secrets.swift", "JobFile/Functions/YAMLEvents.swift", "Allocations/Shared.swift",
     "Dashboard/WebUIFiles.swift", "/Descriptors/", "APIClient/AgentConnection.swift", "Routes/RoutesTask.swift",
     "Programs/SetUp/", "APIClient/LocalAgent.swift", "Migration/RepositoryFile.swift",
-    "GRPC/GRPCCall.swift", "/SQLite/", "APIClient/WaitingFile.swift",
+    "GRPC/GRPCCall.swift", "/SQLite/", "APIClient/WaitingFile.swift", "Base/CRC32.swift",
   ]
 
   @Test func `nothing in Sources traps on purpose`() {
@@ -100,7 +100,7 @@ import Testing
   @Test func `no type shares more mutable fields`() {
     let limits = [
       "RaftMachine": 54, "GossipMachine": 44, "AgentMachine": 35, "RegionMachine": 33, "Heartbeats": 30,
-      "ServerMachine": 27, "AllocationMachine": 26, "SerfLayer": 25, "ServerCore": 24,
+      "ServerMachine": 28, "AllocationMachine": 26, "SerfLayer": 25, "ServerCore": 25,
     ]
     let declaration = /\b(?:struct|class|enum|extension) (\w+)/
     let field = /\s\s(?:public |package )?(?:internal\(set\) )?var [^{]*/

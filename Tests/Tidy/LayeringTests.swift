@@ -44,7 +44,7 @@ import Testing
     }
     var reached = direct.mapValues(Set.init)
     for _ in direct { reached = reached.mapValues { $0.union($0.flatMap { direct[$0] ?? [] }) } }
-    #expect(reached["Raft"] == ["Base", "MessagePack", "Metrics"])
+    #expect(reached["Raft"] == ["Base", "CZlib", "MessagePack", "Metrics"])
     for file in SourceTree.sources {
       let stray = file.imports.filter { direct[$0] != nil && reached[file.module]?.contains($0) != true }
       #expect(stray == [], "\(file.path) imports a module on which \(file.module) does not depend")
