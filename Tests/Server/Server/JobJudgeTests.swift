@@ -69,6 +69,13 @@ import Wire
     #expect(try refusal(.jobRegister, application(count: 2, volume: "other", lose: ["*"])).contains("\"other\""))
   }
 
+  @Test func `a job file that was run once leaves an application guarded`() throws {
+    _ = try server.call(.jobRegister, application())
+    _ = try server.call(.jobRegister, application(image: "db:3", isDeployed: false))
+    #expect(
+      try refusal(.jobRegister, application(volume: nil, image: "db:3", isDeployed: false)).contains("-lose data"))
+  }
+
   @Test func `another job only gets warnings`() throws {
     _ = try server.call(.jobRegister, application(isDeployed: false))
     let reply = try server.call(.jobRegister, application(volume: nil, host: "b.test", isDeployed: false))

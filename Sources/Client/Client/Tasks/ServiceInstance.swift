@@ -30,6 +30,8 @@ public struct ServiceInstance: Hashable, Sendable {
   public var isRollback: Bool = false
   /// A restart keeps the files of the former container.
   public var isRestart: Bool = false
+  /// This is the first start in a deploy's release, which must not go on with a local image whose pull has failed.
+  public var needsFreshImage: Bool = false
 
   public init(job: JobKey, group: String, index: Int) {
     self.job = job
@@ -63,6 +65,10 @@ extension ServiceInstance {
     self.init(job: machine.job.key, group: machine.group.name, index: machine.allocation.index ?? 0)
     isRollback = machine.job.isRollback
     isRestart = machine.job.isRestart
+    let hasStarted = machine.tasks.contains { $0.task.name == task.name && !$0.state.startedAt.isZero }
+    needsFreshImage =
+      machine.job.version == 0 && machine.allocation.deploymentID != nil && !hasStarted
+      && machine.allocation.previousAllocation == nil
     predecessors = earlier.map { other in
       var predecessor = Predecessor(id: other.id)
       guard let former = other.group?.tasks.first(where: { $0.name == task.name }) else { return predecessor }

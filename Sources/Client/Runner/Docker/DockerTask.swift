@@ -400,6 +400,7 @@ final class DockerTask: DriverTask {
     try settings.requireOperatorOptIn(to: specification.mounts)
     try directory.build(specification.files)
     var config = try DockerConfig(of: specification)
+    config.refusesStaleImage = specification.service?.needsFreshImage == true
     try config.requireOperatorOptIn(of: settings, in: directory, of: specification.id.allocation)
     guard !directory.task.unicodeScalars.contains(":") else {
       throw TaskFailure(.driver, "the engine cannot mount \(directory.task), which has a colon; rename the task")

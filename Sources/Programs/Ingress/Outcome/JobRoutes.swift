@@ -156,7 +156,8 @@ package struct JobRoutes {
 
   private func reportedProblems(_ call: any IngressCall) throws -> [String] {
     guard try IssuerHeartbeat.wait(for: client.catalogIndex(), client, call) else {
-      return [IngressProblem.staleReport.description]
+      let causes = try IngressJobHealth(.certificates, client, at: call.unixSeconds).problems
+      return [(causes.first ?? .staleReport).description]
     }
     var names: [IngressReport.Entry] = []
     var unrouted: [IngressReport.Entry] = []

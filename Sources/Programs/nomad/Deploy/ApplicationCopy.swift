@@ -38,14 +38,16 @@ enum ApplicationCopy {
     return texts
   }
 
-  /// The loss if a copy would get passwords that are not committed, and that another application has, except `source`.
+  /// The loss if a copy would get passwords that are not committed, and that another application has. A new copy
+  /// may have those of its `source`.
   static func sharing(
     by application: Application, _ running: RunningApplication, from source: RunningApplication?, _ client: APIClient
   ) throws -> DeployLoss? {
     guard application.isCompose, application.hasGivenName || running.current == nil else { return nil }
     let secrets: ApplicationSecrets = application.secrets
-    let granted: Set<String> = Set(running.variable.items.values).union(
-      source.map { Array($0.variable.items.values) } ?? [])
+    // An application that runs already is no new copy, whatever the command says.
+    let inherited: [String] = running.current == nil ? source.map { Array($0.variable.items.values) } ?? [] : []
+    let granted: Set<String> = Set(running.variable.items.values).union(inherited)
     let new: [String: String] = secrets.chosen.compactMapValues { item in
       let isPrivate: Bool = secrets.owners[item]?.contains(ApplicationSecrets.everybody) == false
       return secrets.items[item].flatMap { isPrivate && !granted.contains($0) ? $0 : nil }

@@ -52,6 +52,9 @@ def a_release_fails_if_its_image_cannot_be_pulled(host):
     expect_in(app.run("! nomad job run two.hcl"), "Failed to pull")
     expect([each["ID"] for each in app.instances("web")], before)
     app.run("nomad job revert stale 0; nomad restart -yes stale")
+    first = Folder(host, "first", f'  web: {{image: "127.0.0.1:9/stale:latest", {IDLE}}}')
+    expect_in(first.run("! nomad deploy"), "stale:latest")
+    expect(first.instances("web"), [])
 
 
 @STEPS.add

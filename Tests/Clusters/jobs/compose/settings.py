@@ -67,7 +67,8 @@ def a_copy_gets_secrets_only_on_purpose(host):
     host.run(f"cd shop; {host.deployer} nomad deploy -name pr-7 -from staging")
     expect([value(host, name, "pr-7") for name in ("API_KEY", "SITE")], ["test-horse", "unset"])
     expect_in(host.run("cd clone; nomad deploy -name pr-7 -from staging"), "nothing has changed")
-    expect_in(host.run("cd shop; nomad deploy -name pr-7", 1), "API_KEY of shop")
+    for options in ("", "-from shop"):
+        expect_in(host.run(f"cd shop; nomad deploy -name pr-7 {options}", 1), "API_KEY of shop")
 
 
 @STEPS.add

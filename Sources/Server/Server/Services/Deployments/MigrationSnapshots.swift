@@ -29,12 +29,10 @@ struct MigrationSnapshots {
   /// Nil if the version takes none. One that replaces an application by a plain job has no place to record consent.
   static func policy(of job: Job, in state: StateStore) -> Policy? {
     let versions = state.versions(of: job.key)
-    guard job.origin != .automaticRevert, let earlier = versions.first(where: { $0.version < job.version }) else {
-      return nil
-    }
+    guard job.origin != .automaticRevert, versions.contains(where: { $0.version < job.version }) else { return nil }
     let policy =
       job.definition.releaseBlock.map { Policy(rawValue: $0.snapshot) }
-      ?? (earlier.definition.releaseBlock == nil ? nil : .optional)
+      ?? (state.isApplication(job.key) ? .optional : nil)
     guard policy != nil, versions.contains(where: \.isStable), BackupCatalog(state).repository?.isScheduled == true
     else { return nil }
     return policy

@@ -288,7 +288,7 @@ struct JobAdmitter: Sendable {
     job.origin = origin
     let stored = state.job(job.key)?.definition
     let judge = JobJudge(job: job, stored: stored, state: state)
-    guard recordsReleases, job.releaseBlock != nil || stored?.releaseBlock != nil else {
+    guard recordsReleases, job.releaseBlock != nil || state.isApplication(job.key) else {
       // Only a scaling is not validated.
       warnings = warnings.adding(judge.risks(withDataRisks: origin == .scaling))
       return

@@ -143,6 +143,11 @@ struct JobJudge {
   }
 }
 
+extension StateStore {
+  /// Whether `nomad deploy` has made one of the job's kept versions. A job file that is run once does not end that.
+  func isApplication(_ key: JobKey) -> Bool { versions(of: key).contains { $0.definition.releaseBlock != nil } }
+}
+
 extension JobGroup {
   /// Without those that only keep a container's paths.
   fileprivate var mountedVolumes: [VolumeRequest] {
