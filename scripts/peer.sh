@@ -5,6 +5,7 @@
 #   scripts/peer.sh postgresql 18.6 postgres     if the program is not named like its package
 #   scripts/peer.sh prometheus debian promtool   Debian's package, unpacked, because installing it would start a service
 #   scripts/peer.sh firewalld bookworm           a directory with that release's package and all that it lacks here
+#   scripts/peer.sh restic forky rsync           the same for several packages
 #   scripts/peer.sh lego 4.35 lego forky         that release's package, unpacked, while it has this minor version
 #   scripts/peer.sh current-host 1               the directory of scripts/current-host.sh; a new number makes it anew
 #   scripts/peer.sh moto 5.2.7 moto_server pypi flask   from PyPI, with the further packages that follow
@@ -32,7 +33,7 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/nomadd
 prefix=$cache/$1-$2
 program=$prefix/bin/${3:-$1}
 if [ "$2" = debian ] || [ "${4:-}" = forky ]; then program=$prefix/usr/bin/${3:-$1}; fi
-case $1-$2 in *-bookworm | *-trixie | current-host-*) program=$prefix/root ;; esac
+case $1-$2 in *-bookworm | *-trixie | *-forky | current-host-*) program=$prefix/root ;; esac
 mkdir -p "$cache"
 # Tests run side by side, and several need the same program.
 exec 9>"$prefix.lock"
@@ -52,8 +53,10 @@ elif [ "${4:-}" = forky ]; then
   dpkg -x "$1"_*.deb .. && rm -r "$PWD"
 elif [ "$program" = "$prefix/root" ]; then
   use_release "$2"
-  { get update && get install --download-only --reinstall --no-install-recommends "$1"; } ||
-    lacks "Debian's package $1 cannot be downloaded."
+  package=$1
+  shift 2
+  { get update && get install --download-only --reinstall --no-install-recommends "$package" "$@"; } ||
+    lacks "Debian's package $package cannot be downloaded."
   for package in archives/*.deb; do dpkg -x "$package" root; done
   if [ -d root/lib ]; then cp -al root/lib root/usr && rm -r root/lib; fi
   mv root .. && rm -r "$PWD"

@@ -138,6 +138,8 @@ int csystem_set_affinity(int thread, const uint16_t *cores, size_t count) {
   return sched_setaffinity(thread, sizeof set, &set) == 0 ? 0 : -errno;
 }
 
+int csystem_sync_file_system(int descriptor) { return syncfs(descriptor); }
+
 void csystem_kill_group(const char *group) {
   if (*group == 0) return;
   char path[PATH_MAX];

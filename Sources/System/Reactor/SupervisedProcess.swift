@@ -220,6 +220,9 @@ extension HostSystem {
     unsafe -csystem_set_affinity(thread, cores, cores.count)
   }
 
+  /// Writes the file system of an open file to the disk. Returns 0, or -1 and sets `errno`.
+  public static func syncFileSystem(of descriptor: Int32) -> Int32 { csystem_sync_file_system(descriptor) }
+
   /// Kills the processes of the control group with this directory.
   public static func killGroup(_ path: String) { unsafe csystem_kill_group(path) }
 

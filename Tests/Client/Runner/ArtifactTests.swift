@@ -81,23 +81,26 @@ import Testing
     return failure
   }
 
-  /// This `sync` fails with its arguments and the fetched file as its message, which shows when it has run.
+  /// This `syncfs` fails only if the fetched file is in its place by then.
   @Test(arguments: [false, true]) func `a fetch fails unless its files reach the disk`(isDisk: Bool) throws {
     let host = try RunnerHost()
     defer { host.end() }
-    let scripts = [
-      "curl": "mkdir -p in/t/local && echo kept >in/t/local/f && bsdtar -czf a.tgz -C in t && cat a.tgz",
-      "sync": "echo $* $(cat ../\(RunnerHost.allocation)/t/local/f) >&2; exit 1",
-    ]
-    for (name, script) in scripts {
-      try "#!/bin/sh\n\(script)\n".write(toFile: host.directory + "/script", atomically: true, encoding: .utf8)
-      ProgramCall(["/usr/bin/install", host.directory + "/script", "\(host.directory)/\(name)"], within: .seconds(10))
-    }
+    let script = "#!/bin/sh\nmkdir -p in/t/local && echo kept >in/t/local/f && bsdtar -czf a.tgz -C in t && cat a.tgz\n"
+    ProgramCall(["/usr/bin/install", "/dev/stdin", host.directory + "/curl"], input: Array(script.utf8))
+    let source = """
+      #include <unistd.h>
+      int syncfs(int descriptor) { return access("../\(RunnerHost.allocation)/t/local/f", F_OK) == 0 ? -1 : 0; }
+      """
+    let library = host.directory + "/failing.so"
+    let path = "PATH=" + (ProcessInfo.processInfo.environment["PATH"] ?? "")
+    let compiler = ["/usr/bin/env", path, "clang", "-shared", "-fPIC", "-xc", "-", "-o", library]
+    try #require(ProgramCall(compiler, input: Array(source.utf8)).isSuccess)
+    try host.begin { $0.fetching.environment["LD_PRELOAD"] = library }
     let disk = TaskHook.fetchDisk(url: "http://h/disk", token: "", nodeKey: "", tasks: ["t"])
     let artifact = TaskHook.download(Artifact(source: "http://h/a.tgz//t/local", destination: "local"))
     host.perform(.hook(TaskID(allocation: RunnerHost.allocation, task: "t"), isDisk ? disk : artifact))
     #expect(host.wait(seconds: Self.fetchSeconds) { !host.reports.isEmpty })
-    #expect("\(host.reports)".contains("-f . kept"))
+    #expect("\(host.reports)".contains("write the files to the disk"))
   }
 
   @Test func `a file is named after the last part of its decoded path`() throws {

@@ -21,6 +21,12 @@ import Workload
     for path in formerPaths { #expect(VolumePlugins.make(volume, in: parent, formerPath: path) == .done(volume)) }
   }
 
+  @Test func `a file system has the features of the oldest kernel that is supported`() {
+    let usage = "[-m crc=0|1,uuid=xxx,\n\t novel=0|1]\n[-i size=num,nrext64=0|1]\n[-p atime=0|1] [-n ftype=0|1]]"
+    #expect(
+      VolumeImage.featureOptions(usage: usage).joined(separator: " ") == "-m crc=1 -m novel=0 -i nrext64=0 -n ftype=1")
+  }
+
   @Test func `only the copy of a deletion is erased, and only after a week`() throws {
     let parent = NSTemporaryDirectory() + "/volumes-\(UUID().uuidString.prefix(8))"
     defer { try? FileManager.default.removeItem(atPath: parent) }

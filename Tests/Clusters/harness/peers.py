@@ -17,12 +17,14 @@ PACKAGES = {
     "compose": "docker-compose 5.5.1", "etcd": "etcd 3.4.16", "rabbitmq": "rabbitmq-server 4.2.5",
     "gunicorn": "gunicorn 23.0.0 gunicorn pypi django==5.2.7 psycopg2-binary==2.9.10",
     "debian_prometheus": "prometheus debian", "node_exporter": "prometheus-node-exporter debian",
+    "bind": "bind9 debian ../sbin/named",
 }
 # The paths of these are directories, with the files that installing them would add to this machine.
 PACKAGES |= {
     "docker-26": "docker.io trixie", "firewalld": "firewalld bookworm", "linux": "linux-image-cloud-amd64 bookworm",
     "qemu": "qemu-system-x86 bookworm", "resolved": "systemd-resolved bookworm",
     "sshd": "openssh-server bookworm", "haproxy": "haproxy bookworm", "current_host": "current-host 2",
+    "testing": "restic forky rsync xfsprogs coreutils util-linux mount runc",
 }
 # These are in scripts/packages.txt.
 INSTALLED = {"docker": "dockerd", "podman-4": "/usr/bin/podman"}

@@ -89,7 +89,7 @@ struct Fetcher {
   private func synchronise() throws(TaskFailure) {
     // An archive that has been unpacked is not worth writing to disk.
     unsafe unlink(Self.download)
-    try FetchTool(["sync", "-f", "."]).run()
+    do { try DiskSync.fileSystem(of: ".") } catch { throw TaskDirectory.failure("write the files to the disk") }
   }
 
   private func fetchArtifact(in stage: String) throws(TaskFailure) {

@@ -58,12 +58,14 @@ struct ControlGroup: Sendable {
       Self.set("\(memory)/memory.\(Self.isUnified ? "low" : "soft_limit_in_bytes")", "\(task.memoryMB << 20)")
     }
     guard Self.enable("cpu"), Self.makeDirectory(cpu) else { return (memory, "") }
-    let shares = min(max(2, task.cpu), 262_144)
-    // The conversion is runc's, so that both drivers get the same weights.
-    let (name, value) = Self.isUnified ? ("weight", 1 + (shares - 2) * 9999 / 262_142) : ("shares", shares)
+    let (name, value) =
+      Self.isUnified ? ("weight", Self.weight(forMHz: task.cpu)) : ("shares", min(max(2, task.cpu), 262_144))
     Self.set("\(cpu)/cpu.\(name)", "\(value)")
     return (memory, Self.isUnified ? "" : cpu)
   }
+
+  /// The `cpu.weight` of cgroups v2, in proportion to the reservation up to 100 GHz.
+  static func weight(forMHz megahertz: Int64) -> Int64 { min(max(1, megahertz / 10), 10_000) }
 
   var wasOOMKilled: Bool {
     let events = FileBytes.read("\(memory)/memory.\(Self.isUnified ? "events" : "oom_control")") ?? ""

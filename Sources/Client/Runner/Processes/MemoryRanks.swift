@@ -25,11 +25,16 @@ final class MemoryRanks {
   /// Of all running tasks, in MB.
   private var reservations: [TaskID: Int64] = [:]
   private var isUpdating = false
+  private let weights: ProcessorWeights
 
-  init(on loop: Loop) { self.loop = loop }
+  init(on loop: Loop) {
+    self.loop = loop
+    weights = ProcessorWeights(on: loop)
+  }
 
   /// Nil `processes` remove the task. One with a score of its own keeps that.
   func set(_ task: TaskSpecification, processes: TaskProcesses?) {
+    weights.set(task, processes: processes)
     entries[task.id] = nil
     reservations[task.id] = processes == nil ? nil : task.memoryMB
     if processes != nil { ControlGroup.keepControllers() }
@@ -51,6 +56,7 @@ final class MemoryRanks {
   /// Call it every few seconds.
   func update() {
     limitAll()
+    weights.update()
     guard !entries.isEmpty, !isUpdating else { return }
     isUpdating = true
     let largest = reservations.values.max() ?? 0
@@ -76,7 +82,8 @@ final class MemoryRanks {
 
   private static var hostMB: Int64 { (Int64(sysconf(Int32(_SC_PHYS_PAGES))) * Int64(getpagesize())) >> 20 }
 
-  private static func cgroup(of process: Int32, mark: String) -> String? {
+  /// The directory of the process's cgroup, if its path has the mark.
+  static func cgroup(of process: Int32, mark: String) -> String? {
     let start = ControlGroup.isUnified ? "0::" : ":memory:"
     let lines = FileBytes.read("/proc/\(process)/cgroup")?.split(separator: "\n") ?? []
     guard let line = lines.first(where: { $0.contains(start) && $0.contains(mark) }) else { return nil }

@@ -103,7 +103,8 @@ public struct Restic {
     guard let entries = printed.isNull ? [] : printed.array else { throw unreadable }
     return try entries.map { entry in
       guard let id = entry["id"]?.string, let time = GoTime(text: entry["time"]?.string ?? "") else { throw unreadable }
-      return ListedSnapshot(id: id, time: time.wall, tags: (entry["tags"]?.array ?? []).compactMap(\.string))
+      let tags = (entry["tags"]?.array ?? []).compactMap(\.string)
+      return ListedSnapshot(id: id, time: time.wall, tags: tags, host: entry["hostname"]?.string ?? "")
     }.sorted { $0.time < $1.time }
   }
 
@@ -166,11 +167,15 @@ public struct Restic {
     try requireSuccess(attempt(["dump", "--no-lock", id, "blob"], output: file))
   }
 
-  /// Removes snapshots with their data. Those that are gone already are skipped. It also removes those of
-  /// `saveUnfinished`, so no backup may be under way.
+  /// Removes snapshots with their data. It also removes those of `saveUnfinished`, so no backup may be under way.
+  ///
+  /// restic 0.20 fails for a snapshot that is gone, as after an interrupted run, whose data is still to be pruned.
   public func forget(_ expired: [String]) throws {
-    let snapshots = try expired + self.snapshots(host: Self.unfinishedHost, within: .minutes(10)).map(\.id)
-    if !snapshots.isEmpty { try run(["forget", "--prune", "--quiet"] + snapshots) }
+    let listed = try snapshots(host: nil, within: .minutes(10)).filter { snapshot in
+      snapshot.host == Self.unfinishedHost || expired.contains { !$0.isEmpty && snapshot.id.hasPrefix($0) }
+    }
+    guard !listed.isEmpty || !expired.isEmpty else { return }
+    try run(listed.isEmpty ? ["prune", "--quiet"] : ["forget", "--prune", "--quiet"] + listed.map(\.id))
   }
 
   /// A folder's path can lead to another repository on each host.

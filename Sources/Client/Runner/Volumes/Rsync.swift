@@ -16,7 +16,7 @@ struct Rsync {
   /// if its page was clean, so all pages are written first.
   func markTime(in source: String) throws -> WallTime {
     let now = Loop.wallNow()
-    try flush(source)
+    try DiskSync.fileSystem(of: source)
     return now
   }
 
@@ -26,11 +26,6 @@ struct Rsync {
     found.bytes = Int64(FileTree.occupiedBytes(BytePath(source), without: []))
     found.time = try markTime(in: source)
     return found
-  }
-
-  func flush(_ path: String) throws {
-    let sync = try ProgramCall(tool: ["sync", "--file-system", path], check: check)
-    guard sync.isSuccess else { throw VolumeFailure("cannot write to the disk (\(sync.reason)); check it") }
   }
 
   // MARK: On this host

@@ -49,9 +49,26 @@ public struct VolumeImage: Sendable {
     VolumePlugins.makeDirectories(mountPoint)
     guard unsafe chmod(directory, 0o711) == 0 else { throw VolumeFailure(cannot: "create \(directory)") }
     try Self.change(file) { ftruncate($0, Int(bytes)) == 0 ? 0 : errno }
+    let features = Self.featureOptions(usage: ProgramCall(["mkfs.xfs"], within: .seconds(30)).errors)
     // By default, XFS would set 128 KiB aside for each page that is overwritten while a clone exists.
-    try Self.run(["mkfs.xfs", "-q", "-K", "-m", "reflink=1", "-s", "size=4096", "-d", "cowextsize=1", file])
+    try Self.run(["mkfs.xfs", "-q", "-K"] + features + ["-s", "size=4096", "-d", "cowextsize=1", file])
     try mount()
+  }
+
+  /// The features that Linux 5.15 has, the oldest kernel of a supported distribution.
+  private static let features: Set<Substring> = [
+    "crc", "finobt", "reflink", "inobtcount", "bigtime", "projid32bit", "sparse", "ftype",
+  ]
+
+  /// A mirror or a move takes the file system to a host with another kernel, so no feature is left to the defaults.
+  /// `usage` is the help of mkfs.xfs, which refuses the name of a feature that it does not list.
+  static func featureOptions(usage: String) -> [String] {
+    usage.split(separator: "[-").filter { "min".contains($0.prefix(1)) }.flatMap { section in
+      section.dropFirst().split { $0 == "," || $0 == "]" || $0.isWhitespace }.filter { $0.hasSuffix("=0|1") }.flatMap {
+        let name = $0.prefix { $0 != "=" }
+        return ["-" + section.prefix(1), "\(name)=\(features.contains(name) ? 1 : 0)"]
+      }
+    }
   }
 
   /// `mount` reuses the file's loop device if a container still holds it, and frees the device after its last use.
@@ -125,15 +142,15 @@ public struct VolumeImage: Sendable {
     guard FileBytes.replaceAtomically(capacityFile, with: Array("\(capacity)".utf8)) else {
       throw VolumeFailure(cannot: "write \(capacityFile)")
     }
-    try Self.run(["sync", mountPoint, capacityFile, directory])
+    try DiskSync.files(mountPoint, capacityFile, directory)
   }
 
   /// Unmounts the file system. With `shrinking`, the file keeps only the blocks that are in use, if the host can.
   func detach(shrinking: Bool = false) {
     guard isMounted else { return }
     if shrinking {
-      // Blocks that were freed lately can be discarded only once the log is written.
-      ProgramCall(["sync", "--file-system", mountPoint], within: .seconds(30))
+      // Blocks that were freed lately can be discarded only once the log is written. A failure costs only that room.
+      try? DiskSync.fileSystem(of: mountPoint)
       ProgramCall(["fstrim", "--minimum", "1MiB", mountPoint], within: .seconds(30))
     }
     HostSystem.unmount(mountPoint)

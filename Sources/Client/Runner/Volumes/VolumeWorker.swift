@@ -189,7 +189,7 @@ public struct VolumeWorker {
       try rsync.receive(order.pass, announcement: Self.receiveLine(), into: parent + "/data")
     }
     // Flushing after the live pass keeps that work out of the time in which the tasks are down.
-    if order.pass != .changed { try rsync.flush(parent) }
+    if order.pass != .changed { try DiskSync.fileSystem(of: parent) }
     guard order.verb == .restore || order.pass == .rest else { return }
     // Only now, so that a volume which is full fits too.
     try image?.limit(to: order.volume.bytes)

@@ -11,6 +11,9 @@ int csystem_memory_file(const void *bytes, size_t count);
 /// handling; if detached, in a session of its own. Returns its process ID or a negative errno.
 int csystem_spawn(char *const *arguments, char *const *environment, const int *streams, int count, int is_detached);
 
+/// syncfs(2), which Swift's Glibc lacks.
+int csystem_sync_file_system(int descriptor);
+
 /// Kills the processes of the cgroup at this path. With cgroups v1, one that is forking may escape.
 void csystem_kill_group(const char *group);
 

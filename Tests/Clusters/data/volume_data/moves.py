@@ -12,7 +12,7 @@ from .hosts import Site, holding, listing
 
 STEPS = ["record", "measure", "copy-live", "withhold", "stop", "copy-changed", "copy-rest", "adopt", "commit", "retire"]
 # The program that the source runs in these steps, and a pattern of its arguments.
-TOOLS = {"measure": ("sync", "-f"), "copy-live": ("rsync", "--partial"), "copy-changed": ("rsync", "--inplace"),
+TOOLS = {"copy-live": ("rsync", "--partial"), "copy-changed": ("rsync", "--inplace"),
          "copy-rest": ("rsync", "--recursive?--delete")}
 
 ACCIDENTS = Steps()
@@ -23,9 +23,10 @@ def agent(host):
 
 
 @contextlib.contextmanager
-def holding_call(host, call, *filters):
+def holding_call(host, call, *filters, in_workers=False):
     """The agent's system call does not return meanwhile."""
-    words = ["strace", "-f", "-b", "execve", "-o", os.devnull, f"--trace={call}", f"--inject={call}:delay_exit=600s"]
+    filters += () if in_workers else ("-b", "execve")
+    words = ["strace", "-f", "-o", os.devnull, f"--trace={call}", f"--inject={call}:delay_exit=600s"]
     with subprocess.Popen([*words, *filters, "-p", agent(host)], stderr=subprocess.PIPE, text=True) as tracer:
         try:
             expect_in(tracer.stderr.readline(), "attached")
@@ -64,6 +65,9 @@ class Move:
         with contextlib.ExitStack() as holds:
             if step in TOOLS:
                 self.run_until(step, holds.enter_context(holding(self.source, *TOOLS[step])).exists)
+            elif step == "measure":
+                holds.enter_context(holding_call(self.source, "syncfs", in_workers=True))
+                self.run_until(step)
             elif step == "stop":
                 self.source.run(f"install -m 666 /dev/null {self.old}/linger")
                 holds.callback((self.old / "linger").unlink)

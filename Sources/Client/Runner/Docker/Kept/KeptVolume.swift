@@ -56,8 +56,7 @@ struct KeptVolume: Sendable {
 
   private var rubbish: String { directory + ".rubbish" }
 
-  /// One call for the whole file system is much quicker than one for each of many files.
-  func synchronize() throws { try Self.run(["sync", "--file-system", directory]) }
+  func synchronize() throws { try DiskSync.fileSystem(of: directory) }
 
   static func run(_ command: [String]) throws {
     let call: ProgramCall = try ProgramCall(tool: command) {}

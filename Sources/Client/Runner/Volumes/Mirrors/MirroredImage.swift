@@ -49,7 +49,7 @@ struct MirroredImage: MirrorDevice {
     guard FileBytes.overwriteInPlace(directories.mirrorOrder, with: line + padding) else {
       throw VolumeFailure(cannot: "write \(directories.mirrorOrder)")
     }
-    try DRBD.run(["sync", directories.mirrorOrder, directories.parent])
+    try DiskSync.files(directories.mirrorOrder, directories.parent)
   }
 
   func observe() throws -> MirrorCopy {
@@ -75,7 +75,7 @@ struct MirroredImage: MirrorDevice {
     guard FileBytes.replaceAtomically(hidden.capacityFile, with: Array("\(capacity)".utf8)) else {
       throw VolumeFailure(cannot: "write \(hidden.capacityFile)")
     }
-    try DRBD.run(["sync", hidden.capacityFile, hidden.directory, directories.parent])
+    try DiskSync.files(hidden.capacityFile, hidden.directory, directories.parent)
   }
 
   /// DRBD's bitmap has one bit for each 4 KiB, and the rest of its metadata takes 36 KiB.
@@ -100,13 +100,12 @@ struct MirroredImage: MirrorDevice {
   func setLineage(_ lineage: String?) throws {
     if lineage == "" {
       for file in [lineageFile, metadata] { unsafe unlink(file) }
-      try DRBD.run(["sync", image.directory])
-      return
+      return try DiskSync.files(image.directory)
     }
     guard let text: String = lineage ?? SecureRandom.uuid(),
       FileBytes.replaceAtomically(lineageFile, with: Array(text.utf8))
     else { throw VolumeFailure(cannot: "write \(lineageFile)") }
-    try DRBD.run(["sync", lineageFile, image.directory])
+    try DiskSync.files(lineageFile, image.directory)
   }
 
   func detach() throws { try drbd.detach() }
@@ -137,7 +136,7 @@ struct MirroredImage: MirrorDevice {
   func unmount() throws {
     guard image.isMounted else { return }
     // On a disk that has failed, nothing can be saved any more.
-    ProgramCall(["sync", "--file-system", image.mountPoint], within: .minutes(10))
+    try? DiskSync.fileSystem(of: image.mountPoint)
     image.detach()
   }
 
