@@ -125,6 +125,7 @@ install: ## Install programs, manual pages, systemd unit, system user, examples 
 	  sed 's|/usr/bin/nomadd|$(PREFIX)/bin/nomadd|g' deploy/$$file | \
 	    install -D -m 644 /dev/stdin $(DESTDIR)$(PREFIX)/lib/systemd/system/$$file || exit 1; \
 	done
+	install -m 644 deploy/nomad.slice $(DESTDIR)$(PREFIX)/lib/systemd/system
 	install -m 644 deploy/nomadd.sysusers $(DESTDIR)$(PREFIX)/lib/sysusers.d/nomadd.conf
 	install -m 644 deploy/nomadd.tmpfiles $(DESTDIR)$(PREFIX)/lib/tmpfiles.d/nomadd.conf
 	cp -R deploy/examples deploy/monitoring deploy/github-actions.yml docs $(DESTDIR)$(PREFIX)/share/doc/nomadd/

@@ -1,5 +1,6 @@
 import API
 import Base
+import Raft
 import Region
 import Server
 
@@ -61,6 +62,13 @@ extension AgentMachine {
   private mutating func stopTasks() -> Bool {
     guard hostShutdown == .announced, client?.stopTasks(at: now.instant) == true else { return false }
     hostShutdown = .stoppingTasks
+    // The hand-over needs a leader that outlasts it.
+    server?.withRegion(at: now, effects: &effects) { [now] region, effects in
+      guard region.raft.role == .leader else { return }
+      do throws(RaftError) { try region.raft.transferLeadership(at: now.instant, effects: &effects) } catch {
+        effects.log.log(.info, "agent", "keeping the leadership until the end", ["reason": error.text])
+      }
+    }
     effects.log.log(.info, "agent", "stopping all tasks, because the host is shutting down")
     events.append(.stopping("stopping the tasks"))
     return true

@@ -3,6 +3,17 @@ import Workload
 
 /// What the I/O layer needs to know about the allocations.
 extension ClientMachine {
+  var duties: DrainProgress.Duties {
+    DrainProgress.Duties(
+      holdsAddress: heartbeats.fingerprints[.floatingAddress]?.isEmpty == false,
+      sharesMirror: !volumes.guardedMirrors.isEmpty)
+  }
+
+  /// How many bytes of `sendStream` are waiting for their receiver.
+  public func unsentInput(of id: ForwardID) -> Int {
+    streams.unsentInput(of: id) + servedStreams.unsentInput(of: FileReaderID(.own(id)))
+  }
+
   /// The newest version of each job that has an allocation here which has not ended. A run stands for its parent.
   public var jobs: [JobKey: Job] {
     let live: [Job] = core.allocations.machines.values.filter { !$0.hasEnded }.map(\.job)

@@ -26,10 +26,10 @@ public struct ClientMachine: Sendable {
   private(set) var restarts = RestartRequests()
   private(set) var drain: DrainProgress?
   private var forwards = Forwards()
-  private var streams = ForwardedStreams()
-  private var servedStreams = ServedStreams()
+  private(set) var streams = ForwardedStreams()
+  private(set) var servedStreams = ServedStreams()
   private(set) var access = AccessCheck()
-  private var volumes: HostVolumes
+  private(set) var volumes: HostVolumes
   private var csi: CSIMounts
   private var gate = NodeCallGate()
   private var batch = RPCEventBatch()
@@ -133,7 +133,8 @@ public struct ClientMachine: Sendable {
     dispatchRPCEvents(at: now, effects: &effects)
     guard !core.isStopped else { return }
     if let due = drain?.deadline, now >= due {
-      follow(drain?.advance(isReporting: reports.call != nil, &core, &effects), &effects)
+      let duties = duties
+      follow(drain?.advance(isReporting: reports.call != nil, duties, &core, &effects), &effects)
     }
     heartbeats.handleTimeout(&core, &effects)
     if poll.query.isDue(at: now) { poll.start(&core, &effects) }
@@ -195,9 +196,12 @@ public struct ClientMachine: Sendable {
     return isDraining
   }
 
-  /// Stops all tasks until the agent starts again; `.drained` follows. Returns false if no task runs.
+  /// Tells the servers that the host goes away, and stops all tasks until the agent starts again. `.drained` follows.
+  /// Returns false if there is nothing to stop or to hand over.
   public mutating func stopTasks(at now: Instant) -> Bool {
-    if drain == nil { drain = DrainProgress(stoppingTasksOf: &core, at: now) }
+    let duties = duties
+    if drain == nil { drain = DrainProgress(stoppingTasksOf: &core, duties, at: now) }
+    if isDraining { setAttributes([NodeAttribute(Node.shutdownAttribute, "true")], of: .shutdown, at: now) }
     return isDraining
   }
 
@@ -355,11 +359,6 @@ public struct ClientMachine: Sendable {
     streams.send(id, bytes, &core, &effects)
     servedStreams.receive(bytes.bytes, from: FileReaderID(.own(id)), &access, &core, &effects)
     dispatchRPCEvents(at: now, effects: &effects)
-  }
-
-  /// How many bytes of `sendStream` are waiting for their receiver.
-  public func unsentInput(of id: ForwardID) -> Int {
-    streams.unsentInput(of: id) + servedStreams.unsentInput(of: FileReaderID(.own(id)))
   }
 
   /// Reports that an `alloc exec` command has consumed or discarded `count` more bytes of its input.

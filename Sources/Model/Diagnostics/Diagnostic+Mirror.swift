@@ -1,4 +1,5 @@
 import Base
+import Wire
 import Workload
 
 extension Diagnostic {
@@ -24,16 +25,33 @@ extension Diagnostic {
     remedy =
       mirror.trouble.isEmpty
       ? "Leave \(primary) running until that is complete. '\(command)' follows it."
-      : "Mend that. If \(primary) runs, another host gets the second copy after ten minutes, or at once with "
-        + "'\(command) HOST'. If \(primary) is lost, only a backup has the data."
+      : "Mend that. Another host gets the second copy after ten minutes, or at once with '\(command) HOST'."
+  }
+
+  /// Reports an application whose `primary` was lost while the copy on `second` was outdated.
+  public init(lostPrimaryOf mirror: VolumeMirror, volume: HostVolumeConfig, primary: String, second: String?) {
+    let summary = "The only current copy of its data is on \(primary), which is down."
+    self.init(.singleCopy, .error, mirror.application, summary)
+    namespace = volume.namespace
+    jobID = mirror.application
+    since = mirror.since.unixMilliseconds
+    remedy = "Bring \(primary) back if you can. Otherwise switch it off. "
+    guard let second else {
+      remedy += "Then 'nomad node remove \(primary.forShell)' restores the last backup."
+      return
+    }
+    cause = "The copy on \(second) lacks the writes since \(GoTime(unixSeconds: mirror.since.unixSeconds).text ?? "")."
+    remedy += "Then '\(command("volume move -force", volume.id.shortID, second))' goes on without those writes."
   }
 
   /// Reports a mirrored application whose services could not start on `second`, and why.
   public init(unfitMirrorOf job: JobKey, on second: String, reason: String) {
-    self.init(.singleCopy, .warning, job.id, "It is mirrored, but \(second) could not run it.")
+    self.init(.singleCopy, .warning, job.id, "Its mirror on \(second) could not take over.")
     namespace = job.namespace
     jobID = job.id
     cause = reason.asSentence
-    remedy = "Make room there, or name another host with '\(command("volume mirror", jobID)) HOST'."
+    remedy =
+      "Mend that. Another host gets the second copy after ten minutes, or at once with "
+      + "'\(command("volume mirror", jobID)) HOST'."
   }
 }

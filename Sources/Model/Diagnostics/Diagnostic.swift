@@ -70,6 +70,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     /// An instance takes long to become healthy, but its `healthy_deadline` has not passed.
     case deploymentWaiting = "deployment-waiting"
     case deploymentPaused = "deployment-paused"
+    case ingressAddress = "ingress-address"
     case ingressCertificate = "ingress-certificate"
     case ingressErrors = "ingress-errors"
     case ingressRefused = "ingress-refused"

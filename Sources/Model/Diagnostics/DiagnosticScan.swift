@@ -16,6 +16,7 @@ public struct DiagnosticScan {
   private var nodePositions: [RecordID<NodeProfile>: Int] = [:]
   /// The nodes that run nomadd, and so report failing checks. This includes nodes that the caller may not see.
   private var nomaddNodes: Set<RecordID<NodeProfile>> = []
+  private var volumeRecords: [String: HostVolume] = [:]
   private var totals = Overview.Totals()
   private var scanCost = 0
   private var expiries: [(machine: String, expiry: Expiry)] = []
@@ -119,6 +120,9 @@ public struct DiagnosticScan {
     ingress?.add(registration, of: key)
   }
 
+  /// Adds the record of a dynamic volume, which says on which node it is.
+  public mutating func add(_ volume: HostVolume) { volumeRecords[volume.config.id] = volume }
+
   /// Adds a volume claim, unless its job was left out of the scan.
   public mutating func add(_ claim: VolumeClaim) { jobs[claim.job]?.claims.append(claim) }
 
@@ -128,7 +132,7 @@ public struct DiagnosticScan {
     _ cluster: Overview.Cluster, withNodes: Bool = true
   ) -> Overview {
     let (all, topLevel) = linkChildren()
-    let directory = NodeDirectory(nodes, positions: nodePositions)
+    let directory = NodeDirectory(nodes, positions: nodePositions, records: volumeRecords)
     let nodes = nodesByName
     let hosts = proxyHosts
     func isReadable(_ observed: JobObservations) -> Bool { rights.allows(.readJob, in: observed.job.key.namespace) }
@@ -172,7 +176,7 @@ public struct DiagnosticScan {
     -> HealthReport
   {
     let topLevel = linkChildren().topLevel
-    let directory = NodeDirectory(nodes, positions: nodePositions)
+    let directory = NodeDirectory(nodes, positions: nodePositions, records: volumeRecords)
     var diagnostics = cluster.allDiagnostics + [Overview.diagnostic(on: backups)].compactMap { $0 }
     diagnostics += Expiry.diagnostics(on: expiries, at: now)
     diagnostics += NodeObservations.diagnostics(on: nodesByName, merging: false).map(proxyHosts.annotating)
@@ -189,7 +193,7 @@ public struct DiagnosticScan {
   /// They never depend on service registrations or volume claims. `HealthCache` relies on that.
   public func healthOfJobs() -> [(job: JobKey, report: HealthReport, unchangedFor: Interval?)] {
     let (all, topLevel) = linkChildren()
-    let directory = NodeDirectory(nodes, positions: nodePositions)
+    let directory = NodeDirectory(nodes, positions: nodePositions, records: volumeRecords)
     var reports: [JobKey: HealthReport] = [:]
     for observed in topLevel {
       reports[observed.job.key] = HealthReport(jobDiagnostics(on: [observed], directory), jobs: [observed])

@@ -7,6 +7,8 @@ final class NodeDirectory {
 
   private let nodes: [NodeObservations]
   private let positions: [RecordID<NodeProfile>: Int]
+  /// The records of the dynamic volumes, by their IDs.
+  let records: [String: HostVolume]
 
   /// The nodes that offer each host volume, by its name. Lazy, because few diagnostics need it.
   private lazy var volumes: [String: [Holder]] = nodes.reduce(into: [:]) { found, node in
@@ -26,9 +28,10 @@ final class NodeDirectory {
   private(set) lazy var networkCauses = NetworkObservations(nodes.map(\.node)).causes
 
   /// `positions` maps node IDs to indexes into `nodes`.
-  init(_ nodes: [NodeObservations], positions: [RecordID<NodeProfile>: Int]) {
+  init(_ nodes: [NodeObservations], positions: [RecordID<NodeProfile>: Int], records: [String: HostVolume]) {
     self.nodes = nodes
     self.positions = positions
+    self.records = records
   }
 
   subscript(id: RecordID<NodeProfile>?) -> NodeObservations? { id.flatMap { positions[$0] }.map { nodes[$0] } }
@@ -43,4 +46,9 @@ final class NodeDirectory {
 
   /// The nodes that offer a host volume of this name. The ID of a static volume is empty.
   func holders(ofVolume name: String) -> [Holder] { volumes[name] ?? [] }
+
+  /// Without the nodes whose volume has gone elsewhere. One that is down still offers what it had.
+  func currentHolders(ofVolume name: String) -> [Holder] {
+    holders(ofVolume: name).filter { holder in records[holder.volumeID].map { $0.node == holder.node.node.id } ?? true }
+  }
 }

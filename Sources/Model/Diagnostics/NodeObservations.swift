@@ -205,7 +205,7 @@ struct NodeObservations {
         "Its agent has stopped sending heartbeats.",
         lostOrUnknownCount == 0
           ? "" : isDown ? "\(instancesWere) lost with it." : "\(instancesWere) on it, and may still be running.")
-      diagnostic.remedy = restartAdvice
+      diagnostic.remedy = restartAdvice + " If it is gone for good, run 'nomad node remove \(row.name.forShell)'."
       diagnostic.since = Interval.seconds(max(0, node.statusUpdatedAt)).nanoseconds / 1_000_000
     } else if row.isUnresponsive {
       // The kind is `nodeDown` already, so that the alert is not reported as resolved when the node goes down.

@@ -72,7 +72,9 @@ public struct VolumeBackupObservations: Sendable {
     }
     if let holder { return diagnostics.append(Self.elsewhere(history, on: node, holder: holder)) }
     if history.kind == .dynamic, (node?.status ?? Node.down) == Node.down, let last {
-      return diagnostics.append(Self.lost(history, on: node, last: last))
+      // A mirror has later writes than any backup, and a diagnostic of its own.
+      if history.volume.wantedMirror == nil { diagnostics.append(Self.lost(history, on: node, last: last)) }
+      return
     }
     guard !isReadOnly, let repository, let due = history.due(in: repository) else { return }
     var diagnostic: Diagnostic
@@ -89,6 +91,7 @@ public struct VolumeBackupObservations: Sendable {
       diagnostic = Self.diagnostic(.volumeBackupFailing, .warning, history, "Old snapshots cannot be removed.")
       diagnostic.cause = history.pruneFailure.asSentence
     } else {
+      if let slow = Self.slowSchedule(of: history, in: repository) { diagnostics.append(slow) }
       return
     }
     diagnostic.remedy = "'\(diagnostic.command("volume backup now", history.id.shortID))' tries now."
@@ -103,7 +106,8 @@ public struct VolumeBackupObservations: Sendable {
         .volumeDiverged, .warning, history, "Its former host \(node.name) may still serve the old copy.")
       diagnostic.cause =
         "If that is only cut off from the servers, its tasks run on, and the volume lacks their writes."
-      diagnostic.remedy = "Make sure that it is off. After a boot, it waits for the servers."
+      diagnostic.remedy =
+        "Make sure that it is off. If it is gone for good, 'nomad node remove \(node.name.forShell)' ends this warning."
       diagnostic.nodeID = "\(node.id)"
       return diagnostics.append(diagnostic)
     }
@@ -163,6 +167,21 @@ public struct VolumeBackupObservations: Sendable {
       diagnostic.since = time.unixMilliseconds
       diagnostics.append(diagnostic)
     }
+  }
+
+  /// A small volume is promised the shortest interval, but slow backups stretch it.
+  private static func slowSchedule(of history: VolumeHistory, in repository: BackupRepository) -> Diagnostic? {
+    var bySize = BackupCost()
+    bySize.copiedBytes = history.snapshots.first?.bytes ?? 0
+    guard repository.followsCost, history.kind != .state, bySize.interval == BackupCost.intervalMin,
+      history.affordableInterval > BackupCost.intervalMin * 3
+    else { return nil }
+    let minutes = history.affordableInterval.nanoseconds / Interval.minutes(1).nanoseconds
+    var diagnostic = diagnostic(.volumeBackupOld, .warning, history, "It is backed up only every \(minutes) minutes.")
+    diagnostic.cause = "Its last backups were slow, so the schedule has made the usual five minutes longer."
+    diagnostic.remedy =
+      "Relieve its host, or the link to the repository. 'nomad volume backup enable -interval' sets a fixed interval."
+    return diagnostic
   }
 
   private static func lost(_ history: VolumeHistory, on node: Node?, last: VolumeSnapshot) -> Diagnostic {

@@ -112,7 +112,7 @@ extension JobDiagnostics {
         }
         // A group with fewer claims than instances may still claim any volume of that name.
         let isLimitedToClaims = !claimed.isEmpty && claimed.count >= group?.count ?? 1
-        let holders = nodes.holders(ofVolume: name).filter { holder in
+        let holders = nodes.currentHolders(ofVolume: name).filter { holder in
           !isLimitedToClaims || claimed.contains { $0.volumeID == holder.volumeID }
         }
         guard let first = holders.first?.node, !holders.contains(where: \.node.isSchedulable) else { continue }
@@ -128,6 +128,7 @@ extension JobDiagnostics {
       let requests = Array(observed.job.details?.job.specification.group(diagnostic.group)?.volumes.values ?? [])
       diagnostic.strandedVolumes = [id] + requests.compactMap { node.node.volumeIDs[$0.source] }
       let restore = diagnostic.command("volume restore -node HOST", id.shortID)
+      guard nodes.records[id]?.wantedMirror == nil else { return }
       diagnostic.remedy +=
         " If it is lost and the volume has a backup, switch it off and run '\(restore)'. A new volume would be empty."
     } else if let id = node.node.volumeIDs[volume] {

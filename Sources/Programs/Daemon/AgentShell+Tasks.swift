@@ -6,6 +6,7 @@ import Glibc
 import History
 import Reactor
 import Runner
+import Wire
 import Workload
 
 /// The entry point of the supervisor, a subprocess that is the parent of all process tasks. It keeps their exit codes
@@ -68,11 +69,19 @@ extension AgentShell {
       runner.diskWatch.volumes = { [unowned self] in agent.client?.writableVolumes ?? [] }
       runner.logs.present = { [unowned self] in agent.client?.loggedAllocations ?? [] }
       runner.usage.open(storage.taskDirectory + "/usage.db", boot: HostSystem.bootID)
+      let holder = AddressHolder(on: loop) { [unowned self] address in
+        let held = address.map { [NodeAttribute(AddressOrder.attribute, "\($0)")] } ?? []
+        agent.setAttributes(held, of: .floatingAddress, at: loop.moment)
+      } warn: { [unowned self] text in
+        agent.effects.log.logRateLimited(.warn, "client", "floating address", ["problem": text], at: loop.now)
+      }
+      addressHolder = holder
       handlers = NodeHandlers(
         fetchImages: runner.prefetcher.fetch, resolveImage: runner.prefetcher.resolve,
         imageWork: { [blobs = runner.blobs] order, answer in blobs.perform(order) { answer(.success($0)) } },
         volumeWork: workers.perform,
         reboot: { [unowned self] order, answer in HostReboot.perform(order, on: loop, answer: answer) },
+        holdAddress: holder.perform,
         lastWords: { [unowned self] request, answer in
           files.lastWords(request, redacting: { self.agent.client?.redacted($0, of: $1) ?? [] }, completion: answer)
         }, searchLogs: runner.logs.search, readUsage: runner.usage.read,

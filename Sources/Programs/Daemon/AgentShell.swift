@@ -39,6 +39,9 @@ final class AgentShell: LoopDelegate {
   var files: AllocationFiles?
   var volumes: VolumePlugins?
   var volumeWorkers: VolumeWorkers?
+  var addressHolder: AddressHolder?
+  /// Set when the signal to stop is part of a shutdown of the host.
+  var isHostShuttingDown: Bool = false
   var handlers = NodeHandlers()
   var discovery: DiscoveryShell?
   var networkLink: PrivateNetworkLink?
@@ -226,18 +229,16 @@ final class AgentShell: LoopDelegate {
   func signal(_ signal: LoopSignal) {
     switch signal {
     case .interrupt: agent.stop(.interrupt, at: loop.moment)
-    case .terminate: agent.stop(isHostShuttingDown ? .hostShutdown : .terminate, at: loop.moment)
+    case .terminate:
+      // systemd sends the same signal for a restart of the unit as for a shutdown, so query its state.
+      isHostShuttingDown = configuration.isClient && agent.settings.hasServiceManager && HostReboot.isShuttingDown
+      agent.stop(isHostShuttingDown ? .hostShutdown : .terminate, at: loop.moment)
     case .hangUp:
       agent.effects.log.log(.info, "agent", "caught signal", ["signal": "hangup"])
       reopenLog()
       reloadDue = max(loop.now, earliestReload)
     case .userOne: agent.logQuorum()
     }
-  }
-
-  /// systemd sends the same signal for a restart of the unit as for a shutdown, so query its state.
-  private var isHostShuttingDown: Bool {
-    configuration.isClient && agent.settings.hasServiceManager && HostReboot.isShuttingDown
   }
 
   /// Called after each iteration of the event loop. Executes the state machine's effects and sets the next timer.

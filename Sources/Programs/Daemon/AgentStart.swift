@@ -241,7 +241,11 @@ struct AgentStart {
     shell.consul?.close()
     shell.files?.close()
     shell.volumes?.close()
+    shell.addressHolder?.close()
     shell.volumeWorkers?.close()
+    for failure in shell.isHostShuttingDown ? shell.volumeWorkers?.shutDownMirrors() ?? [] : [] {
+      shell.agent.effects.log.log(.error, "client", "cannot unmount a mirrored volume", ["error": failure])
+    }
     shell.runner?.close(killingTasks: clientStorage?.keepsTasks == false)
     shell.printer.print(&shell.agent.effects.log, at: loop.wall, from: shell.agent.settings.logLevel)
     if let words = shell.exitMessage { printText("nomadd: \(words)", to: STDERR_FILENO) }

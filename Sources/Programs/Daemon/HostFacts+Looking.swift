@@ -4,13 +4,16 @@ import Durable
 import Glibc
 import Mesh
 import Reactor
+import Runner
 
 extension HostFacts {
   package static var current: HostFacts {
-    HostFacts(
+    let floating = FloatingAddress.current?.address
+    return HostFacts(
       hostName: HostSystem.name,
-      // A template such as `GetPrivateIP` must not choose an address of the private network.
-      interfaces: HostSystem.interfaces().filter { !PrivateDevice.all.contains($0.name) }.map {
+      // A template such as `GetPrivateIP` must choose neither an address of the private network nor the floating one.
+      interfaces: HostSystem.interfaces().filter { !PrivateDevice.all.contains($0.name) && $0.address != floating }.map
+      {
         InterfaceAddress(
           name: $0.name, address: $0.address, prefixLength: $0.prefixLength, hasDefaultRoute: $0.hasDefaultRoute)
       })

@@ -33,6 +33,7 @@ package struct FormerOptions {
       "trusted-proxy": setting("trusted_proxies"), "dns": arguments(of: lego, after: "--dns="),
       "dns-resolver": arguments(of: lego, after: "--dns.resolvers="), "dns-skip-check": ["true"],
       "upload-timeout": arguments(of: traefik, after: "--entrypoints.web.transport.respondingTimeouts.readTimeout="),
+      "floating-ip": setting("floating_ip"), "hook": setting("hook"), "record": setting("records"),
       "traefik-image": text(traefik["Config"]?["image"]), "lego-image": text(lego["Config"]?["image"]),
     ]
     for name in setting("options").map({ String($0.dropFirst()) }) { values[name] = found[name] ?? [] }

@@ -2,6 +2,7 @@ import APIClient
 import Base
 import Descriptors
 import HTTP
+import IngressRecords
 
 /// The requests of the ingress. The leader answers every read, and a read that fails never counts as an empty one.
 package struct IngressClient {
@@ -21,6 +22,8 @@ package struct IngressClient {
     static let unreachable = "unreachable/"
     static let heartbeat = "heartbeat"
     static let traffic = "traffic"
+    /// The credentials of the failover hook.
+    static let failover = "failover"
   }
 
   /// A variable. One that does not exist has no items and the index 0.
@@ -74,6 +77,13 @@ package struct IngressClient {
     let stored = try read(path)
     guard stored.items != items else { return }
     if items.isEmpty { try delete(path, at: stored.index) } else { try write(items, to: path, at: stored.index) }
+  }
+
+  /// The leader's decision and its index; an empty one if it has made none. With `after`, it waits for a later index.
+  func siteAddress(after index: UInt64 = 0, seconds: Int = 0) throws -> (value: SiteAddress, index: UInt64) {
+    let wait: [Parameter] = index == 0 ? [] : [("index", "\(index)"), ("wait", "\(seconds)s")]
+    let view = try find("/v1/var/" + SiteAddress.path, [("namespace", "default")] + wait, as: VariableView.self)
+    return (SiteAddress { view?.items[$0]?.string }, view.flatMap { UInt64($0.modifyIndex) } ?? 0)
   }
 
   func settings() throws -> IngressSettings { try IngressSettings(items: read(Path.settings).items) }

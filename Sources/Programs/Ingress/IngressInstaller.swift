@@ -29,6 +29,7 @@ package struct IngressInstaller {
       throw IngressProblem(
         "The namespace \(name) does not exist.", remedy: "Create it with 'nomad namespace apply \(name)'.")
     }
+    try refuseFixedAddress()
     if !isForced { try refuseLosses() }
     let customized = isForced ? [] : try IngressJob.allCases.filter(isCustomized)
     if try namespace(IngressClient.namespace) == nil {
@@ -59,6 +60,17 @@ package struct IngressInstaller {
     }
     // The hosts of a new cluster may have become ready meanwhile.
     for job in unplaced { try job.wait(after: nil, until: deadline, client, call) }
+    try call.poll(seconds: 30) { try FailoverStatus(settings, client)?.isSettled != false }
+  }
+
+  private func refuseFixedAddress() throws {
+    let address = options.settings.floatingAddress
+    guard !address.isEmpty,
+      let node = try client.api.list("/v1/nodes", of: NodeView.self).first(where: { $0.address == address })
+    else { return }
+    throw IngressProblem(
+      "\(address) is the address of \(node.name), so it cannot float.",
+      remedy: "Choose a free one. To name the agent for this command, write -address http://HOST:4646.")
   }
 
   /// The options with the digest of the job's image. One that runs is kept, so that a further domain restarts nothing.

@@ -1,5 +1,6 @@
 import APIClient
 import Base
+import IngressRecords
 
 /// The two jobs of the ingress. Each registers a service of its own name.
 package enum IngressJob: String, CaseIterable {
@@ -33,11 +34,13 @@ package enum IngressJob: String, CaseIterable {
     }
     switch self {
     case .ingress:
+      let decision = #"namespace "default" { variables { path "\#(SiteAddress.path)" { capabilities = ["read"] } } }"#
+      let failover = variables(read: [Path.settings, Path.failover], write: [FailoverOutcome.path]) + decision + "\n"
       return [
         Policy(
           task: "routes", rules: variables(read: [Path.settings, Path.owners + "*"], write: [Path.unreachable + "*"])),
         Policy(task: "traefik", rules: variables(read: [Path.live + "*"])),
-      ]
+      ] + (settings.hook.isEmpty ? [] : [Policy(task: "failover", rules: failover)])
     case .certificates:
       // A namespace is listed only to callers that have some capability in it.
       let namespaces = "namespace \"*\" { capabilities = [\"list-jobs\"] }\n"
@@ -132,7 +135,7 @@ package enum IngressJob: String, CaseIterable {
             hook    = "prestart"
             sidecar = true
           }
-        }
+        }\#(options.settings.hook.isEmpty ? "" : "\n\n    " + indented(failoverTask, by: 4))
 
         task "traefik" {
           driver       = "docker"
@@ -206,6 +209,24 @@ package enum IngressJob: String, CaseIterable {
     }
 
     """#
+  }
+
+  private static var failoverTask: String {
+    """
+    # On the host that the leader has chosen, tells the provider or the name server where visitors are to go.
+    task "failover" {
+      \(indented(cliTask("failover", "/secrets"), by: 2))
+
+      env {
+        NODE_ID = "${node.unique.id}"
+      }
+
+      lifecycle {
+        hook    = "poststart"
+        sidecar = true
+      }
+    }
+    """
   }
 
   private static func entryPoint(_ name: String, _ options: IngressOptions) -> String {

@@ -1,6 +1,7 @@
 import Base
 import Crypto
 import HTTP
+import IngressRecords
 
 /// Why a name has no route or no certificate. Both parts are full sentences without secrets.
 package struct IngressProblem: Error, Equatable, CustomStringConvertible {
@@ -56,7 +57,7 @@ package struct AllowedDomain: Equatable, Sendable {
   static func wildcard(for name: String) -> String { "*" + name.drop { $0 != "." } }
 
   /// Whether the text is a DNS name, and not an IP address.
-  static func isHostName(_ text: String) -> Bool {
+  package static func isHostName(_ text: String) -> Bool {
     let labels = text.split(separator: ".", omittingEmptySubsequences: false)
     return text.utf8.count <= nameBytesMax && labels.last?.contains(where: \.isLetter) == true
       && labels.allSatisfy { $0.isAlphanumeric(or: "-") && $0.count < 64 && $0.first != "-" && $0.last != "-" }
@@ -77,6 +78,12 @@ package struct IngressSettings: Equatable, Sendable {
   package var privateRange: String?
   /// The addresses and networks of the proxies in front, whose word on the visitor's address and scheme counts.
   package var trustedProxies: [String] = []
+  /// The address that follows the healthy hosts; empty for none.
+  package var floatingAddress: String = ""
+  /// A `FailoverHook.Name`, or the path of a program; empty for none.
+  package var hook: String = ""
+  /// The names whose DNS records the hook keeps.
+  package var records: [String] = []
 
   package init(
     domains: [AllowedDomain], acmeServer: String, usesDNSChallenge: Bool = false, httpPort: Int = 80,
@@ -168,6 +175,9 @@ extension IngressSettings {
       proxyToken: token)
     privateRange = items["private_range"]
     trustedProxies = items["trusted_proxies", default: ""].split(separator: " ").map(String.init)
+    floatingAddress = items[SiteAddress.addressSetting, default: ""]
+    hook = items[SiteAddress.hookSetting, default: ""]
+    records = items["records", default: ""].split(separator: " ").map(String.init)
   }
 
   var items: [String: String] {
@@ -175,7 +185,8 @@ extension IngressSettings {
       "domains": domains.flatMap(\.grants).joined(separator: " "), "acme_server": acmeServer,
       "challenge": usesDNSChallenge ? "dns" : "http", "http_port": "\(httpPort)", "https_port": "\(httpsPort)",
       "proxy_token": proxyToken, "private_range": privateRange ?? "",
-      "trusted_proxies": trustedProxies.joined(separator: " "),
+      "trusted_proxies": trustedProxies.joined(separator: " "), SiteAddress.addressSetting: floatingAddress,
+      SiteAddress.hookSetting: hook, "records": records.joined(separator: " "),
     ].filter { !$0.value.isEmpty }
   }
 }

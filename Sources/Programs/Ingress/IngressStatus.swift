@@ -10,6 +10,8 @@ package struct IngressStatus {
   package let report: IngressReport
   package let now: Int64
   private let isStale: Bool
+  /// Nil unless the ingress has a floating address or a hook.
+  package let failover: FailoverStatus?
 
   /// Waits for a working issuer to report on the services as they are now.
   package init(_ client: IngressClient, _ call: any IngressCall) throws {
@@ -19,6 +21,7 @@ package struct IngressStatus {
     issuer = try IngressJobHealth(.certificates, client, at: now)
     isStale = try issuer.problems.isEmpty && !IssuerHeartbeat.wait(for: client.catalogIndex(), client, call)
     report = try Self.report(client)
+    failover = try FailoverStatus(settings, client)
   }
 
   static func report(_ client: IngressClient) throws -> IngressReport {
@@ -58,7 +61,9 @@ package struct IngressStatus {
   package var proxyNodes: [String] { proxies.workingNodes }
   package var issuerNodes: [String] { issuer.workingNodes }
 
-  package var jobProblems: [IngressProblem] { proxies.problems + issuer.problems + (isStale ? [.staleReport] : []) }
+  package var jobProblems: [IngressProblem] {
+    proxies.problems + issuer.problems + (isStale ? [.staleReport] : []) + (failover?.problems ?? [])
+  }
 
   package var isHealthy: Bool {
     jobProblems.isEmpty && report.invalid == 0 && report.names.allSatisfy { $0.state == .valid && !hasExpired($0) }
@@ -71,11 +76,18 @@ package struct IngressStatus {
       object["State"] = .string(state(of: entry))
       return .object(object)
     }
-    return [
+    var object: JSONObject = [
       "Domains": list(settings.domains.flatMap(\.grants)), "Proxies": list(proxyNodes),
       "Issuers": list(issuerNodes), "Problems": list(jobProblems.map(\.description)),
       "Names": .array(entries), "Omitted": .integer(Int64(report.omitted)),
     ]
+    if let record = failover?.record {
+      object["Failover"] = [
+        "Address": .string(record.address), "Holder": .string(record.isHeld ? record.holderName : ""),
+        "Healthy": list(record.healthy),
+      ]
+    }
+    return .object(object)
   }
 
   package func state(of entry: IngressReport.Entry) -> String {

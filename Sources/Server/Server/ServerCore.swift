@@ -43,6 +43,8 @@ struct ServerCore {
   var keyringRequests = KeyringRequests()
   var backupReports = BackupReports()
   var volumeActivities: [VolumeActivity] = []
+  /// The IDs of the `MirrorSet`s whose second copy is complete, and cut off from its primary. Empty unless it leads.
+  var detachedMirrors: Set<String> = []
   var clients = ClientSessions()
   var turnedAwayClients = TurnedAwayClients()
   /// The public addresses from which registered nodes have called without TLS.

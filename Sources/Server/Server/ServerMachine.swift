@@ -44,6 +44,7 @@ public struct ServerMachine {
   var catalogFeed = CatalogFeed()
   var separation = SeparationService()
   var reboots = RebootService()
+  var siteAddress: SiteAddressService = .init()
   /// Requests that did not fit into the budget of their turn, that is, one iteration of the event loop.
   var backlog = Backlog()
   /// Reused for the RPC events of each turn, to avoid allocating buffers.

@@ -7,9 +7,9 @@ import State
 import Wire
 import Workload
 
-/// A task writes to two mirrored volumes, while machines lose their power and their links, and a user switches, drains,
-/// replaces and ends the mirror. Whoever acknowledges a write must have the one that was acknowledged before, and so
-/// all earlier ones. That rules out both a lost write and a second writer.
+/// A task writes to two mirrored volumes, while machines reboot or lose their power and their links, and a user
+/// switches, drains, replaces and ends the mirror. Whoever acknowledges a write must have the one that was acknowledged
+/// before, and so all earlier ones. That rules out both a lost write and a second writer.
 public final class MirrorScenario: Scenario {
   public let simulation: Simulation
   public let configuration: String
@@ -192,18 +192,23 @@ public final class MirrorScenario: Scenario {
       simulation.draw(from: [simulation.agreedLeader(of: "global"), primary, primary, second, nil])
       ?? simulation.draw(from: simulation.agents)
     let time: Interval = simulation.random.interval(.zero, .seconds(simulation.draw(from: [2, 10, 40])))
-    switch simulation.random.below(6) {
+    switch simulation.random.below(7) {
     case 0, 1: simulation.isolate([victim.number], oneWay: simulation.random.chance(0.3))
     case 2: simulation.cuts.insert(Cut(from: victim.number, to: simulation.draw(from: clients).number))
     case 3:
       victim.clockSkew = simulation.random.interval(.zero, .minutes(2)) - .minutes(1)
       return simulation.freeze(victim, for: time)
+    case 4:
+      if victim.isRunning, clients.contains(where: { $0 === victim }) { shutDown(victim) }
+      return
     default:
       simulation.crash(victim, simulation.draw(from: [.kill, .power, .power]))
       return simulation.after(time) { [unowned simulation] in simulation.start(victim) }
     }
     simulation.after(time) { [unowned simulation] in simulation.heal() }
   }
+
+  private func shutDown(_ client: VirtualAgent) { client.system?.reboot(RebootOrder(ending: client.bootID)) { _ in } }
 
   // MARK: The user
 

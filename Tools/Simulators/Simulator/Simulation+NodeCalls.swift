@@ -18,8 +18,8 @@ extension VirtualAgent {
     }
     handlers = NodeHandlers(
       fetchImages: images.fetch, resolveImage: notSimulated, imageWork: blobs.perform, volumeWork: volumes.perform,
-      reboot: system.reboot, lastWords: notSimulated, searchLogs: notSimulated, readUsage: notSimulated,
-      sampleTasks: notSimulated, keepTraffic: notSimulated)
+      reboot: system.reboot, holdAddress: notSimulated, lastWords: notSimulated, searchLogs: notSimulated,
+      readUsage: notSimulated, sampleTasks: notSimulated, keepTraffic: notSimulated)
   }
 }
 

@@ -53,6 +53,8 @@ struct HostVolumes: Sendable {
   private var unrestored: Set<String> = []
   /// The orders about mirrors that the I/O layer is obeying.
   private var mirrorOrders: [RequestID: VolumeOrder] = [:]
+  /// The IDs of the volumes whose primary waits for each write to reach its mirror, by the last order that was obeyed.
+  private(set) var guardedMirrors: Set<String> = []
   /// Whether the node must register again because its volumes have changed.
   var isChanged = false
 
@@ -216,6 +218,10 @@ struct HostVolumes: Sendable {
     guard case .reply(let bytes) = answer,
       let copies: [MirrorCopy] = (try? VolumeProgress(decoding: bytes.bytes))?.mirrorReport?.copies
     else { return false }
+    for (volume, obeyed) in zip(order.volumes, order.mirrorOrders) where !copies.isEmpty {
+      let isGuarded: Bool = (obeyed.mirror.isEqual || obeyed.mirror.phase == .joining) && obeyed.role != .discard
+      if isGuarded { guardedMirrors.insert(volume.id) } else { guardedMirrors.remove(volume.id) }
+    }
     let former: ([HostVolumeConfig], Set<String>) = (core.persisted.volumes, unrestored)
     for (var volume, (role, copy)) in zip(order.volumes, zip(order.mirrorOrders.map(\.role), copies)) {
       if let other: Operation = operation(on: volume.id), other.request != nil || other.due == nil { continue }
@@ -234,7 +240,9 @@ struct HostVolumes: Sendable {
   ) {
     guard let operation = operations.removeValue(forKey: id) else { return }
     switch outcome {
-    case .done(let volume): store(operation.work.removesVolume ? nil : volume, as: id, &core)
+    case .done(let volume):
+      if operation.work.removesVolume { guardedMirrors.remove(id) }
+      store(operation.work.removesVolume ? nil : volume, as: id, &core)
     case .failure(let text):
       effects.log.logRateLimited(
         .error, "client.host_volume_manager", operation.request == nil ? "cannot restore a volume" : "a change failed",

@@ -66,6 +66,16 @@ public struct MirrorProcedure {
     return report
   }
 
+  /// Leaves the copy as a boot would find it. The system would otherwise unmount it after the link has gone, and wait
+  /// for ever for a frozen disk.
+  public func shutDown() throws {
+    let copy: MirrorCopy = try device.observe()
+    guard copy.disk != .detached else { return }
+    try release(copy, hides: false)
+    if let link: MirrorLink = order.link, copy.connection != .none { try device.disconnect(link) }
+    try device.detach()
+  }
+
   private func obey() throws -> MirrorCopy {
     let copy: MirrorCopy = try device.observe()
     guard copy.place != .nowhere || order.role == .mirror || order.role == .discard else {

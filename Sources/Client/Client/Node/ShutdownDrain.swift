@@ -31,14 +31,24 @@ struct DrainProgress: Sendable {
     case finished(failure: String?)
   }
 
+  /// What a host that shuts down has yet to hand over to others.
+  struct Duties {
+    var holdsAddress: Bool
+    var sharesMirror: Bool
+  }
+
   private enum Stage: Hashable {
     /// No server has accepted the drain yet.
     case requesting
     case draining
     /// The servers have told every allocation to stop.
     case stopping
+    /// The host is shutting down. Its tasks go on until the floating address has left, or until the given time.
+    case servingVisitors(Instant)
     /// The client stops the tasks by itself. Until the given time, it also waits for their services to be deregistered.
     case shuttingDown(Instant)
+    /// The tasks have ended. Until the given time, the leader may hand the mirrors over.
+    case handingOver(Instant)
   }
 
   private var settings = ShutdownDrain(deadline: .zero, isForced: true, ignoresSystemJobs: false)
@@ -55,6 +65,9 @@ struct DrainProgress: Sendable {
   /// The timeout for requesting the drain. A host that shuts down together with its servers must not wait for them.
   static let requestTime = Interval.seconds(15)
   private static let pollInterval = Interval.milliseconds(250)
+  /// The limits for servers that are gone, or that find no other host.
+  private static let addressTime: Interval = .seconds(10)
+  private static let mirrorTime: Interval = .seconds(15)
 
   /// Nil if no drain is configured, if the client has stopped, or if the servers reject this agent as a duplicate.
   init?(draining core: ClientCore, at now: Instant, _ effects: inout Effects) {
@@ -69,23 +82,36 @@ struct DrainProgress: Sendable {
     endsAt = now + Self.requestTime
   }
 
-  /// Makes the allocations stop their tasks at their next step. Nil if no task runs.
-  init?(stoppingTasksOf core: inout ClientCore, at now: Instant) {
-    guard !core.isStopped, let longest = core.allocations.shutdownTimeMax else { return nil }
-    core.allocations.isHostShuttingDown = true
-    core.allocations.advancesAt = now
+  /// Has the host hand its duties over and stop its tasks. Nil if it has neither.
+  init?(stoppingTasksOf core: inout ClientCore, _ duties: Duties, at now: Instant) {
+    let longest = core.allocations.shutdownTimeMax
+    guard !core.isStopped, longest != nil || duties.sharesMirror else { return nil }
     // Drivers clean up after a task before they report its exit.
-    let time = longest + .seconds(15)
-    shutdownTimeMax = time
-    stage = .shuttingDown(now + AllocationServices.deregistrationTimeout)
+    let time = (longest ?? .zero) + .seconds(15) + (duties.holdsAddress ? Self.addressTime : .zero)
+    shutdownTimeMax = time + Self.mirrorTime
+    stage = .servingVisitors(now + Self.addressTime)
     nextAt = now
     endsAt = now + time
+    if !duties.holdsAddress { stopTasks(&core, at: now) }
+  }
+
+  /// Makes the allocations stop their tasks at their next step.
+  private mutating func stopTasks(_ core: inout ClientCore, at now: Instant) {
+    core.allocations.isHostShuttingDown = true
+    core.allocations.advancesAt = now
+    stage = .shuttingDown(now + AllocationServices.deregistrationTimeout)
   }
 
   var deadline: Instant { min(nextAt ?? endsAt, endsAt) }
 
   /// Takes the next step of the drain. `isReporting` is true while an allocation update is in flight to the servers.
-  mutating func advance(isReporting: Bool, _ core: inout ClientCore, _ effects: inout Effects) -> Step {
+  mutating func advance(isReporting: Bool, _ duties: Duties, _ core: inout ClientCore, _ effects: inout Effects) -> Step
+  {
+    if case .servingVisitors(let limit) = stage {
+      nextAt = core.now + Self.pollInterval
+      if !duties.holdsAddress || core.now >= limit { stopTasks(&core, at: core.now) }
+      return .inProgress
+    }
     if case .shuttingDown(let deregisteredBy) = stage {
       nextAt = core.now + Self.pollInterval
       // CSI plugins, and groups that others need, wait for the tasks of other allocations.
@@ -94,7 +120,13 @@ struct DrainProgress: Sendable {
         return core.now < endsAt
           ? .inProgress : .finished(failure: "some tasks have not exited after their kill_timeout")
       }
-      return core.allocations.inCatalog.isEmpty || core.now >= deregisteredBy ? .finished(failure: nil) : .inProgress
+      guard core.allocations.inCatalog.isEmpty || core.now >= deregisteredBy else { return .inProgress }
+      endsAt = core.now + Self.mirrorTime
+      stage = .handingOver(endsAt)
+    }
+    if case .handingOver(let limit) = stage {
+      nextAt = core.now + Self.pollInterval
+      return duties.sharesMirror && core.now < limit ? .inProgress : .finished(failure: nil)
     }
     guard core.now < endsAt else {
       return .finished(

@@ -31,6 +31,7 @@ public struct NodeHandlers {
     imageWork: @escaping Handler<ImageOrder, ImageProgress>,
     volumeWork: @escaping Handler<VolumeOrder, VolumeProgress>,
     reboot: @escaping Handler<RebootOrder, RebootReply>,
+    holdAddress: @escaping Handler<AddressOrder, EncodedFields>,
     lastWords: @escaping Handler<LastWordsRequest, LastWords>,
     searchLogs: @escaping Handler<LogSearch, LogPage>,
     readUsage: @escaping Handler<UsageQuery, UsageAnswer<UsageReport>>,
@@ -42,6 +43,7 @@ public struct NodeHandlers {
     serve(.imageWork, with: imageWork)
     serve(.volumeWork, with: volumeWork)
     serve(.reboot, with: reboot)
+    serve(.holdAddress, with: holdAddress)
     serve(.lastWords, with: lastWords)
     serve(.searchLogs, with: searchLogs)
     serve(.readUsage, with: readUsage)

@@ -5,7 +5,7 @@ import Workload
 
 /// A source of node attributes that change.
 public enum AttributeSource: CaseIterable, Sendable {
-  case consul, vault, certificates, pressure, flaws, network, addresses, copies
+  case consul, vault, certificates, pressure, flaws, network, addresses, copies, floatingAddress, shutdown
 }
 
 /// Changes to the node's description or identity, which require a new registration.

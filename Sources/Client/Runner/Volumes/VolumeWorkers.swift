@@ -294,6 +294,9 @@ public final class VolumeWorkers {
   /// Completes a switch of volumes during which the agent has died. Call it before any task starts. Blocks.
   public func resumeSwitches() throws { try VolumeSwitch.resume(in: directory) }
 
+  /// Unmounts the mirrored volumes, after their tasks have ended at a shutdown. Returns the failures. Blocks.
+  public func shutDownMirrors() -> [String] { MirrorWork.shutDown(in: directory) }
+
   /// Cancels all work.
   public func close() {
     for sweep in sweeps.values { sweep.cancel() }

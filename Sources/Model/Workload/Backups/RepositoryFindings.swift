@@ -8,11 +8,13 @@ public struct ListedSnapshot: Hashable, Sendable {
   /// By the clock of the host that made it.
   public var time: WallTime
   public var tags: [String]
+  public var host: String
 
-  public init(id: String, time: WallTime, tags: [String]) {
+  public init(id: String, time: WallTime, tags: [String], host: String = "") {
     self.id = id
     self.time = time
     self.tags = tags
+    self.host = host
   }
 }
 

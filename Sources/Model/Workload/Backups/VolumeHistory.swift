@@ -219,6 +219,8 @@ public struct VolumeBackupList: Record, Sendable {
   public var sets: NameMap<String> = [:]
   /// By a volume's ID, the IDs of the jobs that write to it.
   public var jobs: NameMap<[String]> = [:]
+  /// The IDs of the volumes without a mirror, for which the cluster has the servers and the hosts that one needs.
+  public var mirrorable: [String] = []
   /// The oldest first.
   public var activities: [VolumeActivity] = []
 
@@ -230,6 +232,7 @@ public struct VolumeBackupList: Record, Sendable {
     field("Volumes", &volumes, .neverNil)
     field("Sets", &sets, .neverNil)
     field("Jobs", &jobs, .neverNil)
+    field("Mirrorable", &mirrorable, .neverNil)
     field("Activities", &activities, .neverNil)
   }
 }

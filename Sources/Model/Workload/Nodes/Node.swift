@@ -133,6 +133,13 @@ public struct Node: Record, Hashable, Sendable {
   /// Whether the node has a drain strategy.
   public var isDraining: Bool { !drainStrategy.isEmptyValue }
 
+  /// A client sets this attribute when its host begins to shut down. It lacks it again after the boot.
+  public static let shutdownAttribute: String = "unique.nomadd.shutting_down"
+  /// Whether its agent has announced a shutdown of the host, and has not registered since.
+  public var isShuttingDown: Bool { attribute(Self.shutdownAttribute) != nil }
+  /// Whether the scheduler places new allocations here.
+  public var takesWork: Bool { status == Self.ready && eligibility != Self.ineligible && !isShuttingDown }
+
   /// The record for readers other than the region's servers.
   public var withoutSecret: Node {
     var copy = self

@@ -60,7 +60,6 @@ extension NodeProfile {
     nodeClass = node.nodeClass
     self.status = status
     if !node.nodePool.isEmpty { pool = node.nodePool }
-    isEligible = node.eligibility != Node.ineligible
     do throws(WireError) {
       drain = try node.drainStrategy.decoded()
       attributes = try node.attributes.decoded() ?? [:]
@@ -74,6 +73,7 @@ extension NodeProfile {
     } catch {
       return nil
     }
+    isEligible = node.eligibility != Node.ineligible && attributes[Node.shutdownAttribute] == nil
     resources.allocationCountMax = node.allocationCountMax
   }
 }

@@ -27,12 +27,14 @@ enum OwnTables {
   static let deletions = OwnTable<PlainItems>("deleted/", read: .management, write: .leaderOrPurge)
   /// See `RemovedSecrets`.
   static let removedSecrets = OwnTable<PlainItems>("removed/", read: .management, write: .leaderOrPurge)
+  /// See `SiteAddress`. The ingress's task `failover` reads it by its policy.
+  static let siteAddress = OwnTable<PlainItems>("site-address", read: .policy, write: .leader)
   /// Reserves the other paths for later versions.
   private static let others = OwnTable<PlainItems>("", read: .policy, write: .management)
 
   private static let rules = [
     repository.rule, histories.rule, images.rule, alerts.rule, replicationStops.rule, joinTokenUses.rule, bans.rule,
-    separation.rule, reboot.rule, deletions.rule, removedSecrets.rule, others.rule,
+    separation.rule, reboot.rule, deletions.rule, removedSecrets.rule, siteAddress.rule, others.rule,
   ]
 
   /// Nil for a user's variable.

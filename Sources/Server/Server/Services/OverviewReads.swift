@@ -73,6 +73,7 @@ enum OverviewReads {
     overview.add(diagnostics: CSIReads.diagnostics(in: state, rights: rights, at: query.now))
     overview.add(diagnostics: OwnTables.diagnostics(in: state, rights: rights))
     overview.add(diagnostics: RebootService.diagnostics(in: state, rights: rights))
+    overview.add(diagnostics: SiteAddressService.diagnostics(in: state, rights: rights))
     if readsJobs { overview.notes += SpreadPlan.notes(in: state, rights: rights) }
     overview.notes += MirrorSet.notes(in: state, voters: cluster.voters, rights: rights)
     // The first leader closes the network, so it only looks open before there is one.
@@ -117,6 +118,7 @@ extension DiagnosticScan {
     }
     for service in state.services { add(service) }
     for claim in state.volumeClaims { add(claim) }
+    for volume in state.hostVolumes { add(volume) }
   }
 }
 

@@ -98,6 +98,9 @@ extension ServerMachine {
       { $0.reboots.deadline($0.core) },
       { server, event, effects in server.reboots.handle(event, &server.core, &effects) })
     visit(
+      { $0.siteAddress.deadline($0.core) },
+      { server, event, effects in server.siteAddress.handle(event, &server.core, &effects) })
+    visit(
       { $0.operators.deadline($0.core) },
       { server, event, effects in server.operators.handle(event, &server.core, &effects) })
     visit(

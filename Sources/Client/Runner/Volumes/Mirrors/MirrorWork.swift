@@ -21,6 +21,22 @@ enum MirrorWork {
     return progress
   }
 
+  /// For a shutdown of the host. Returns the failures; one does not keep the other volumes mounted.
+  static func shutDown(in parent: String) -> [String] {
+    FileTree.names(in: parent).filter { $0.hasSuffix(".order") }.compactMap { name in
+      let volume: VolumeDirectories = VolumeDirectories(parent: parent, id: String(name.dropLast(".order".count)))
+      guard let image: MirroredImage = volume.mirroredImage(), let order: MirrorOrder = image.storedOrder else {
+        return nil
+      }
+      do {
+        try VolumeDirectories.lockingMirrors(of: [volume]) { try MirrorProcedure(image, order).shutDown() }
+        return nil
+      } catch {
+        return "\(volume.id): \(error)"
+      }
+    }
+  }
+
   private static func inspect(_ peers: [SocketAddress], in parent: String) throws -> MirrorInspection {
     try DRBD.require()
     VolumePlugins.makeDirectories(parent)

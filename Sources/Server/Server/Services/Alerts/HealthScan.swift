@@ -68,6 +68,7 @@ final class HealthScan: Sendable {
     VolumeBackupObservations(in: state, raftCluster: raftCluster, rights: .management, at: now).diagnostics
       + OwnTables.diagnostics(in: state, rights: .management)
       + RebootService.diagnostics(in: state, rights: .management).filter { $0.kind == .rebootStopped }
+      + SiteAddressService.diagnostics(in: state, rights: .management)
       + CSIReads.diagnostics(in: state, rights: .management, at: now)
   }
 

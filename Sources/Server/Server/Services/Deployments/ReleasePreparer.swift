@@ -209,7 +209,3 @@ struct ReleasePreparer {
     }
   }
 }
-
-extension Node {
-  fileprivate var takesWork: Bool { status == Node.ready && eligibility != Node.ineligible }
-}

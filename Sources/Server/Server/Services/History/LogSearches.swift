@@ -29,7 +29,10 @@ enum LogSearches {
     share.linesMax = min(search.linesMax, linesTotal / shares)
     share.bytesMax = min(search.bytesMax, bytesTotal / shares)
     let (caller, began) = (request.caller, query.now.unixNanoseconds / 1000)
-    let finish: Continuation<NodeSurvey<LogPage>> = { server, survey, _ in
+    let finish: Continuation<NodeSurvey<LogPage>> = { server, all, _ in
+      var relevant = all
+      relevant.omissions.removeAll { wasIdle($0.nodeID, during: search, server.core) }
+      let survey = relevant
       server.core.offLoop("logs", in: .replies) {
         var page = LogPage(merging: survey.answers.map(\.reply), for: search)
         page.omissions = omissions(of: survey)
@@ -84,6 +87,19 @@ enum LogSearches {
       throw error.isTooLarge ? tooLarge : .invalid("\(error); put \\ before a character to find it as it is")
     }
     guard size <= patternSizeMax else { throw tooLarge }
+  }
+
+  /// Whether the node is down, and is known to have run no instance of the job in the period. The servers keep ended
+  /// allocations for an hour, and collect the older ones first.
+  private static func wasIdle(_ id: String, during search: LogSearch, _ core: ServerCore) -> Bool {
+    let state = core.replica.state
+    guard let node = try? NodeID(id), state.status(ofNode: node) == Node.down, !search.job.id.isEmpty else {
+      return false
+    }
+    let since = WallTime(unixNanoseconds: 0) + .milliseconds(search.from.time / 1000)
+    let own = state.allocations(on: node).filter { $0.jobKey == search.job || $0.job?.parentKey == search.job }
+    guard !own.isEmpty || core.now.wall - since < .hours(1) else { return false }
+    return own.allSatisfy { [.complete, .failed].contains($0.clientStatus) && $0.modifyTime < since }
   }
 
   private static func omissions(of survey: NodeSurvey<LogPage>) -> [Omission] {

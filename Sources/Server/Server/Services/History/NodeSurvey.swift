@@ -45,6 +45,10 @@ extension NodeCall {
       let target = SurveyedNode(id: node.id, name: node.name)
       if node.attribute(NodeAttribute.keepsHistory.name) == nil {
         progress.result.omissions.append(target.omission(.unsupported, "runs Nomad, which keeps no history"))
+      } else if node.status == Node.down, node.eligibility == Node.ineligible,
+        (try? node.lastDrain.decoded())?.status == "complete"
+      {
+        progress.result.omissions.append(target.omission(.expired, "was drained and has left, with its history"))
       } else if node.status == Node.down || node.status == Node.disconnected {
         progress.result.omissions.append(target.omission(.down, "is down, so its history is missing"))
       } else if known.contains(node.id) {

@@ -42,7 +42,7 @@ struct MirrorChoice {
     for node in nodes.sorted(by: { rank($0) < rank($1) }).prefix(Self.candidatesMax) {
       do throws(RequestError) {
         guard node.id != primary.id else { throw .invalid("\(node.name) has the first copy") }
-        guard node.eligibility == Node.eligible else { throw .invalid("\(node.name) takes no work") }
+        guard node.takesWork else { throw .invalid("\(node.name) takes no work") }
         _ = try Self.address(of: node, core)
         for part in parts { try VolumePlan.requireFreeName(for: part.target, on: node, state) }
         try plan.users(state).requireFit(on: node)

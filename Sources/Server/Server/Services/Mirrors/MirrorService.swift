@@ -25,6 +25,8 @@ struct MirrorService: Service {
   private static let repeatInterval: Interval = .seconds(2)
   private static let callPatience: Interval = .seconds(20)
   private static let roundInterval: Interval = .milliseconds(500)
+  /// While an application is on its way to the mirror, each wait for a round is downtime.
+  private static let hurriedRoundInterval: Interval = .milliseconds(50)
 
   func deadline(_ core: ServerCore) -> Instant? { core.region.isEstablished && !sets.isEmpty ? roundAt : nil }
 
@@ -34,11 +36,14 @@ struct MirrorService: Service {
   }
 
   mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
-    self = MirrorService()
+    leadershipLost(&core, &effects)
     read(core.replica.state)
   }
 
-  mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) { self = MirrorService() }
+  mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
+    self = MirrorService()
+    core.detachedMirrors = []
+  }
 
   mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
     if core.region.isEstablished { read(core.replica.state) }
@@ -83,6 +88,11 @@ struct MirrorService: Service {
         if !decided.isEmpty { propose(decided, for: set, watch, &nodes, &core, &effects) }
       }
       for (node, role) in watch.roles(in: set, at: core.now.instant) { call(node, role, set, &watch, &core, &effects) }
+      switch watch.hasDetachedCopy(set, at: core.now.instant) {
+      case true?: core.detachedMirrors.insert(set.id)
+      case false?: core.detachedMirrors.remove(set.id)
+      case nil: break
+      }
       watches[set.id] = watch
       guard set.mirror.isWanted, let second: NodeID = set.second else { continue }
       // What has run on the former primary would otherwise wait there for its volumes.
@@ -167,19 +177,24 @@ struct MirrorService: Service {
     core.proposeInternal(StateMessage.upsertNodeEvents([node: [event]], write: core.leaderWriteOptions), &effects)
   }
 
-  /// Has the application leave a node that takes no work: at once for a drain or a reboot, or else once it stops.
-  private func evacuation(of set: MirrorSet, _ core: inout ServerCore, _ effects: inout Effects) -> [HostVolume]? {
+  /// Has the application leave a node that takes no work: at once for a drain, a reboot or a shutdown, or else once it
+  /// stops. A shutdown waits for nothing, because the tasks end in any case.
+  private mutating func evacuation(of set: MirrorSet, _ core: inout ServerCore, _ effects: inout Effects)
+    -> [HostVolume]?
+  {
     let state: StateStore = core.replica.state
     guard set.mirror.phase == .equal, let node: Node = set.primary.flatMap(state.node), node.status == Node.ready,
-      node.eligibility == Node.ineligible, set.mayLeave(in: state),
-      !core.volumeActivities.contains(where: { !$0.hasEnded && $0.phase != .waiting && $0.change.touches(set) })
+      !node.takesWork, set.isProtected(in: state)
     else { return nil }
+    let isBusy: Bool = core.volumeActivities.contains { !$0.hasEnded && $0.phase != .waiting && $0.change.touches(set) }
+    guard node.isShuttingDown || !isBusy else { return nil }
     let users: VolumeUsers = VolumeUsers(of: set.volumes, in: state)
     guard !users.all.isEmpty else { return set.deciding(.handingOver, at: core.now.wall) }
     let isLeaving: Bool = node.isDraining || Turns(core).reboot(awaitedBy: VolumeChange(.move, of: set.id)) != nil
-    if isLeaving, !users.all.contains(where: { $0.runsToEnd || Turns(core).awaited(byDrainOf: $0) != nil }) {
-      users.stop(&core, &effects)
-    }
+    let mayStop: Bool = !users.all.contains { $0.runsToEnd || Turns(core).awaited(byDrainOf: $0) != nil }
+    guard node.isShuttingDown || (isLeaving && mayStop) else { return nil }
+    if !users.all.contains(where: { core.isChanging($0.jobKey) }) { users.stop(&core, &effects) }
+    roundAt = min(roundAt, core.now.instant + Self.hurriedRoundInterval)
     return nil
   }
 

@@ -43,28 +43,35 @@ struct MirrorSet {
     }
   }
 
-  /// Why the application could not run on the mirror's node; nil if it could.
-  func misfit(in state: StateStore) -> String? {
+  /// Why the application could not run on the mirror's node now, whatever the state of its copy; nil if it could.
+  func obstacle(in state: StateStore) -> String? {
+    guard let node: Node = second.flatMap(state.node) else { return "that host has left the cluster" }
+    guard node.status == Node.ready else { return "\(node.name) is \(node.status)" }
+    guard node.takesWork else { return "\(node.name) takes no work, as after a drain" }
     do throws(RequestError) {
-      try VolumeUsers(of: volumes, in: state).requireFit(on: VolumePlan.workingNode(mirror.nodeID, state))
+      try VolumeUsers(of: volumes, in: state).requireFit(on: node)
       return nil
     } catch {
       return error.sentence
     }
   }
 
-  /// Whether the application can leave its node by a switch to the mirror.
-  func mayLeave(in state: StateStore) -> Bool {
-    mirror.isEqual && second.flatMap(state.node)?.eligibility == Node.eligible && lacking(in: state).isEmpty
-      && misfit(in: state) == nil
+  /// What "mirrored" means everywhere: the second node would take over now, with every write.
+  func isProtected(in state: StateStore) -> Bool {
+    mirror.isEqual && lacking(in: state).isEmpty && obstacle(in: state) == nil
   }
 
-  /// The change that gives the application its second copy back, if it needs one.
-  func repair(in state: StateStore, at now: WallTime) -> VolumeChange? {
+  /// Whether the second copy is on its way to being equal, and needs only time for that.
+  var isCatchingUp: Bool { mirror.isWanted && !mirror.isEqual && second != nil && mirror.trouble.isEmpty }
+
+  /// The change that protects the application again, if it needs one. `hindered` is for how long there has been an
+  /// `obstacle`.
+  func repair(in state: StateStore, hindered: Interval, at now: WallTime) -> VolumeChange? {
     guard mirror.isWanted, primary.flatMap(state.status(ofNode:)) == Node.ready else { return nil }
     var change: VolumeChange = VolumeChange(.mirror, of: id)
     change.application = mirror.application
-    change.isForced = second == nil || mirror.troubledSince.map { now - $0 >= Self.patience } == true
+    let troubled: Interval = mirror.troubledSince.map { now - $0 } ?? .zero
+    change.isForced = second.flatMap(state.node) == nil || max(hindered, troubled) >= Self.patience
     return change.isForced || !lacking(in: state).isEmpty ? change : nil
   }
 
@@ -122,41 +129,46 @@ struct MirrorSet {
 
   // MARK: The overview
 
-  /// Nil while all is well.
+  /// Nil while the application is protected.
   func diagnostic(in state: StateStore) -> Diagnostic? {
     guard mirror.isWanted else { return nil }
     let names: [String] = lacking(in: state).map(\.config.name)
+    let home: Node? = primary.flatMap(state.node)
     let secondName: String? = second.flatMap(state.node)?.name
     guard mirror.isEqual, names.isEmpty else {
-      let primaryName: String = primary.flatMap(state.node)?.name ?? "its host"
+      let primaryName: String = home?.name ?? "its host"
+      if !mirror.isEqual, (home?.status ?? Node.down) == Node.down {
+        return Diagnostic(lostPrimaryOf: mirror, volume: volumes[0].config, primary: primaryName, second: secondName)
+      }
       return Diagnostic(singleCopyOf: mirror, in: job.namespace, on: primaryName, second: secondName, lacking: names)
     }
-    guard second.flatMap(state.node)?.eligibility == Node.eligible else { return nil }
-    return misfit(in: state).map { Diagnostic(unfitMirrorOf: job, on: secondName ?? "its mirror", reason: $0) }
+    return obstacle(in: state).map { Diagnostic(unfitMirrorOf: job, on: secondName ?? "its second host", reason: $0) }
   }
 
   /// Names the applications that are mirrored, or else one that could be.
   static func notes(in state: StateStore, voters: Int, rights: Rights) -> [String] {
     let sets: [MirrorSet] = all(in: state).filter(\.mirror.isWanted)
     guard sets.isEmpty else {
-      return sets.filter { rights.allows(.hostVolumeRead, in: $0.job.namespace) }.compactMap { set in
-        let names: [String] = [set.primary, set.second].compactMap { $0.flatMap(state.node)?.name }
-        guard set.mirror.isEqual, set.lacking(in: state).isEmpty else { return nil }
-        return "\(set.job.label): its volumes are mirrored on \(names.joined(separator: " and "))."
+      return sets.filter { rights.allows(.hostVolumeRead, in: $0.job.namespace) && $0.isProtected(in: state) }.map {
+        let names: [String] = [$0.primary, $0.second].compactMap { $0.flatMap(state.node)?.name }
+        return "\($0.job.label): its volumes are mirrored on \(names.joined(separator: " and "))."
       }
     }
+    guard let volume: HostVolume = mirrorable(in: state, voters: voters, rights: rights).first else { return [] }
+    let job: JobKey = JobKey(namespace: volume.config.namespace, id: volume.application)
+    let namespace: String = job.namespace == "default" ? "" : "-namespace \(job.namespace) "
+    return ["\(job.label): 'nomad volume mirror \(namespace)\(job.id)' lets a second host take over its volumes."]
+  }
+
+  /// The volumes of applications that have never had a mirror, and for which the caller could order one.
+  static func mirrorable(in state: StateStore, voters: Int, rights: Rights) -> [HostVolume] {
     let volumes: [HostVolume] = state.hostVolumes.filter {
       !$0.application.isEmpty && $0.mirror == nil && rights.allows(.hostVolumeDelete, in: $0.config.namespace)
     }
     guard voters >= 3, !volumes.isEmpty else { return [] }
     var able: Set<NodeID> = []
-    state.forEachNode { if $0.attribute(VolumeMirror.attribute) == "ready" { able.insert($0.id) } }
-    guard able.count >= 2, let volume: HostVolume = volumes.first(where: { $0.node.map(able.contains) == true }) else {
-      return []
-    }
-    let job: JobKey = JobKey(namespace: volume.config.namespace, id: volume.application)
-    let namespace: String = job.namespace == "default" ? "" : "-namespace \(job.namespace) "
-    return ["\(job.label): 'nomad volume mirror \(namespace)\(job.id)' lets a second host take over its volumes."]
+    state.forEachNode { if $0.attribute(VolumeMirror.attribute) == "ready", $0.takesWork { able.insert($0.id) } }
+    return able.count >= 2 ? volumes.filter { $0.node.map(able.contains) == true } : []
   }
 
   /// The volumes that are on the node, or could be at any time because it has their mirror. O(volumes)

@@ -66,6 +66,12 @@ struct MirrorWatch {
     return zip(copies, set.volumes).allSatisfy { $0.disk == .sound && $0.lineage == $1.mirror?.lineage }
   }
 
+  /// Whether the mirror has a complete copy that the primary cannot change; nil while its report is awaited.
+  func hasDetachedCopy(_ set: MirrorSet, at now: Instant) -> Bool? {
+    guard let copies: [MirrorCopy] = copies(on: set.second) else { return isSilent(set.second, at: now) ? false : nil }
+    return hasSoundMirror(set) && !copies.contains { $0.connection == .connected }
+  }
+
   // MARK: Orders
 
   /// What each node is to be told now.
@@ -96,6 +102,7 @@ struct MirrorWatch {
     let own: [MirrorCopy]? = copies(on: set.primary)
     let primary: String = set.primary.flatMap(state.node)?.name ?? "the former host"
     let second: String = set.second.flatMap(state.node)?.name ?? "the second host"
+    let leaving: [NodeID?] = [set.primary, set.second].filter { $0.flatMap(state.node)?.isShuttingDown == true }
     func deciding(_ phase: VolumeMirror.Phase, after accident: String) -> [HostVolume] {
       set.deciding(phase, at: now.wall) { $1.accident = accident }
     }
@@ -104,7 +111,8 @@ struct MirrorWatch {
     case .ending: if own != nil { return set.deciding(.off, at: now.wall) }
     case .alone:
       if promotesOutdated, hasLostPrimary(set, state, at: now.instant) { return deciding(.handingOver, after: "") }
-      if let next: [HostVolume] = progress(of: set, primary: primary, second: second, at: now) { return next }
+      let next: [HostVolume]? = progress(of: set, primary: primary, second: second, mayJoin: leaving.isEmpty, at: now)
+      if let next { return next }
     case .joining:
       if let own { return set.deciding(own.allSatisfy(\.isInStep) ? .equal : .alone, at: now.wall) }
     case .equal:
@@ -115,6 +123,8 @@ struct MirrorWatch {
         return deciding(.handingOver, after: "The disk of \(primary) failed")
       }
       if hasLostPrimary(set, state, at: now.instant) { return deciding(.handingOver, after: "\(primary) went silent") }
+      // The primary then goes on without a pause when the link ends.
+      if leaving == [set.second], own?.allSatisfy(\.isInStep) == true { return deciding(.alone, after: "") }
     case .handingOver: return conclusion(of: set, second: second, at: now)
     }
     let done: [String] = set.mirror.formerNodeIDs.filter { id in
@@ -154,12 +164,14 @@ struct MirrorWatch {
     return decided
   }
 
-  private mutating func progress(of set: MirrorSet, primary: String, second: String, at now: Moment) -> [HostVolume]? {
+  private mutating func progress(of set: MirrorSet, primary: String, second: String, mayJoin: Bool, at now: Moment)
+    -> [HostVolume]?
+  {
     let own: [MirrorCopy]? = copies(on: set.primary)
     if let own, !zip(own, set.volumes).allSatisfy({ $0.lineage == $1.mirror?.lineage }) {
       return set.deciding(.alone, at: now.wall) { $1.lineage = String(own[$0].lineage.prefix(64)) }
     }
-    if own?.allSatisfy(\.isInStep) == true, hasSoundMirror(set) {
+    if mayJoin, own?.allSatisfy(\.isInStep) == true, hasSoundMirror(set) {
       unlinked = nil
       return set.deciding(.joining, at: now.wall)
     }
@@ -219,7 +231,7 @@ extension MirrorCopy {
   /// Why a primary is not in step; empty if it has been restored or is growing.
   fileprivate func accident(primary: String, second: String) -> String {
     if lineage.isEmpty || (isPrimary && connection == .none) { return "" }
-    guard isPrimary else { return "\(primary) was rebooted" }
+    guard isPrimary else { return "The volumes were not mounted on \(primary), as after a boot" }
     return connection == .connected ? "The copy on \(second) fell behind" : "\(primary) lost its link to \(second)"
   }
 }

@@ -17,6 +17,10 @@ extension VolumePlan {
     } else if steps.contains(.handOver) {
       _ = try switchableSet(state)
       steps.append(.awaitMirror)
+    } else if steps.contains(.confirmMirror) {
+      guard set?.volumes.count == parts.count else {
+        throw RequestError.invalid("all volumes of a mirror switch together; leave out -only")
+      }
     } else if let commit: Int = steps.firstIndex(of: .commit), parts.contains(where: { $0.target.wantedMirror != nil })
     {
       steps.insert(.awaitMirror, at: commit + 1)
@@ -61,6 +65,33 @@ extension VolumePlan {
     return set
   }
 
+  func isSourceLost(_ state: StateStore) -> Bool { (source.flatMap(state.status(ofNode:)) ?? Node.down) == Node.down }
+
+  func requireConsent(toOutdatedMirror change: VolumeChange, _ state: StateStore) throws(RequestError) {
+    guard target.mirror?.isEqual == false else {
+      throw .invalid("its mirror has every write, and takes over by itself; 'nomad status' says what is in its way")
+    }
+    guard !change.isForced else { return }
+    throw .invalid("its host is down, and the mirror \(outdatedText); switch that host off, and add -force to use it")
+  }
+
+  /// Says from when the second copy is.
+  var outdatedText: String {
+    "lacks the writes since \(GoTime(unixSeconds: history.volume.mirror?.since.unixSeconds ?? 0).text ?? "")"
+  }
+
+  func confirmOutdatedMirror(_ core: ServerCore) throws(RequestError) {
+    let state: StateStore = core.replica.state
+    guard isSourceLost(state) else { throw .refused("its host has returned, so the volume stays there") }
+    guard let set: MirrorSet = MirrorSet.containing(history.id, in: state), set.second == target.node,
+      core.detachedMirrors.contains(set.id)
+    else {
+      throw .refused(
+        "that host has reported no complete copy; try again in a minute, or use a backup with 'nomad volume restore "
+          + "-node HOST'")
+    }
+  }
+
   func handOver(_ core: inout ServerCore, _ effects: inout Effects) throws {
     try MirrorSet.propose(switchableSet(core.replica.state).deciding(.handingOver, at: core.now.wall), &core, &effects)
   }
@@ -88,7 +119,7 @@ extension VolumePlan {
         mirror.replaceNode(by: "\(mirrorNode)")
         mirror.note(trouble: "", at: now)
       } else if target.node != source {
-        mirror.lineage = ""
+        if !steps.contains(.confirmMirror) { mirror.lineage = "" }
         mirror.formerNodeIDs.append(current.config.nodeID)
         if mirror.nodeID == target.config.nodeID { mirror.nodeID = "" }
       } else {

@@ -21,6 +21,8 @@ struct NodeService: Service {
   var identityIssuedAt: [NodeID: Instant] = [:]
   /// The bans that this server has already enforced.
   var knownBans: [String] = []
+  /// The nodes that have just announced a shutdown, for the `RebootService` to take.
+  var shuttingDown: Set<NodeID> = []
   /// The servers in the last reply to a heartbeat.
   private var servers = (list: [ServerInfo](), encoded: Encoded([ServerInfo]()))
 
@@ -269,6 +271,7 @@ struct NodeService: Service {
       clones.registered(nodeID, at: index)
       Self.markLost(core.replica.state.allocationsOfBannedFormerKeys(on: nodeID), &core, &effects)
       Self.migrateFromLostAddresses(of: nodeID, &core, &effects)
+      if core.replica.state.node(nodeID)?.isShuttingDown == true { shuttingDown.insert(nodeID) }
     }
     if let nodeID, status != Node.down {
       guard core.region.raft.role == .leader else {

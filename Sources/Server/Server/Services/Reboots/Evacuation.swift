@@ -70,6 +70,12 @@ extension Evacuation.Group {
     let elsewhere = state.allocations(of: first.jobKey).count {
       $0.groupName == first.groupName && $0.nodeID != first.nodeID && $0.isServing
     }
+    let mirror = MirrorSet.all(in: state).first { set in
+      set.isProtected(in: state) && VolumeUsers(of: set.volumes, in: state).all.contains { $0.id == first.id }
+    }
+    if let second = mirror?.second.flatMap(state.node) {
+      return "\(label) switches to its mirror on \(second.name), and pauses for some seconds."
+    }
     let staying = instances.count - movable.count
     guard staying == 0 else {
       let extent = elsewhere + movable.count > 0 ? " here, and goes on elsewhere" : ""
@@ -114,6 +120,15 @@ extension JobKey {
 }
 
 extension Evacuation {
+  /// The instances to replace at once when the host shuts down. The others wait for its boot, or for its heartbeat to
+  /// expire: a disk or a CSI volume could not leave in time, and a `disconnect` block has its own rules.
+  var replaceableAtShutdown: [Allocation] {
+    groups.flatMap(\.movable).filter { instance in
+      guard let group = instance.group, instance.transition.migrates != true else { return false }
+      return !group.disk.isSticky && group.disconnect == nil && !group.volumes.values.contains { $0.type == "csi" }
+    }
+  }
+
   /// Has the scheduler replace the allocations, as it does those that a drain has marked.
   static func migrate(
     _ allocations: [Allocation], _ trigger: String, _ core: inout ServerCore, _ effects: inout Effects

@@ -23,6 +23,8 @@ struct RebootRun: Record, Hashable, Sendable, OwnRow {
     var wasEligible = true
     /// The names of the voters on the host.
     var voters: [String] = []
+    /// The IDs of the `MirrorSet`s that had an equal copy on the host, and must have one again after the boot.
+    var mirrors: [String] = []
     /// The latest start of a task before the reboot, by the host's own clock.
     var lastStart = WallTime(unixNanoseconds: 0)
     /// When its turn began.
@@ -37,6 +39,7 @@ struct RebootRun: Record, Hashable, Sendable, OwnRow {
       field("BootID", &bootID)
       field("WasEligible", &wasEligible)
       field("Voters", &voters)
+      field("Mirrors", &mirrors)
       field("LastStart", &lastStart)
       field("BeganAt", &beganAt)
       field("EndedAt", &endedAt)

@@ -101,6 +101,10 @@ struct RebootService: Service {
   mutating func advance(
     _ nodes: inout NodeService, _ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
   ) -> Bool {
+    if !nodes.shuttingDown.isEmpty {
+      Self.replaceInstances(on: exchange(&nodes.shuttingDown, with: []), &planning, &core, &effects)
+      return true
+    }
     guard isStepDue else { return false }
     isStepDue = false
     guard core.region.isEstablished, !core.hasPostponed, core.pending.first(of: [.reboot]) == nil else { return false }
@@ -109,6 +113,17 @@ struct RebootService: Service {
         .error, "nomad.reboot", "cannot continue the reboot", ["error": RequestError(error).text], at: core.now.instant)
     }
     return true
+  }
+
+  /// The agent of a host that shuts down stops its tasks, so their replacements need not wait for the silence.
+  @inline(never)
+  private static func replaceInstances(
+    on nodes: Set<NodeID>, _ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    guard core.region.isEstablished else { return }
+    let snapshot = PlannerSnapshot(core.replica.state, planning.currentFleet(core.replica.state))
+    let instances = nodes.sorted().flatMap { Evacuation(of: $0, snapshot).replaceableAtShutdown }
+    if !instances.isEmpty { Evacuation.migrate(instances, Trigger.nodeDrain, &core, &effects) }
   }
 
   private mutating func step(

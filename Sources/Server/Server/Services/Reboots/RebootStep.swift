@@ -92,6 +92,13 @@ struct RebootStep {
     if let work = Turns(state, observed.volumeActivities).awaited(byRebootOf: node.id) {
       return wait("Waiting for \(work)", orStop: "\(work) has not ended, so \(name) was not rebooted")
     }
+    let mirrors = MirrorSet.all(in: state).filter { $0.primary == node.id || $0.second == node.id }
+    if let job = mirrors.first(where: \.isCatchingUp)?.job.label {
+      return wait(
+        "Waiting for the mirror of \(job) to catch up",
+        orStop: "the mirror of \(job) has not caught up, so \(name) was not rebooted")
+    }
+    run.hosts[turn].mirrors = mirrors.filter(\.mirror.isEqual).map(\.id)
     run.hosts[turn].phase = .moving
     run.hosts[turn].beganAt = now
     run.hosts[turn].bootID = node.bootID
@@ -146,7 +153,7 @@ struct RebootStep {
         "Waiting for \(job) to be healthy",
         orStop: "\(job) has fewer healthy instances than before, so \(node.name) was not rebooted")
     }
-    if let set: MirrorSet = MirrorSet.all(in: state).first(where: { $0.primary == node.id && $0.mayLeave(in: state) }) {
+    if let set = MirrorSet.all(in: state).first(where: { $0.primary == node.id && $0.isProtected(in: state) }) {
       return wait("Switching \(set.job.label) to its mirror", orStop: "\(set.job.label) has not switched to its mirror")
     }
     let groups = Evacuation(of: node.id, snapshot).groups
@@ -176,6 +183,10 @@ struct RebootStep {
         !servers.all.contains { $0.name == name && $0.isVoter && $0.isHealthy }
       }) {
         "the server \(name)"
+      } else if let set = MirrorSet.all(in: state).first(where: {
+        host.mirrors.contains($0.id) && $0.mirror.isWanted && !$0.mirror.isEqual
+      }) {
+        "the mirror of \(set.job.label)"
       } else {
         firstLacking(node, startedAfter: host.lastStart)
       }

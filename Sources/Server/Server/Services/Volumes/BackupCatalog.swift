@@ -87,6 +87,7 @@ struct BackupCatalog {
     let query = StateQuery(request, core)
     let activities = core.volumeActivities
     let cluster = core.region.raft.cluster
+    let voters = core.region.raft.configuration.servers.count(where: \.isVoter)
     return PreparedRead(nil, index: max(1, query.state.lastIndex), isLong: query.isLong(reading: .hostVolumes)) {
       let catalog = BackupCatalog(query.state)
       var list = VolumeBackupList()
@@ -99,6 +100,8 @@ struct BackupCatalog {
       list.sets = NameMap(list.volumes.map { (name: $0.id, value: sets.name(of: $0.id)) })
       list.jobs = NameMap(list.volumes.map { (name: $0.id, value: sets.jobs[$0.id] ?? []) })
       let ids = Set(list.volumes.map(\.id))
+      list.mirrorable = MirrorSet.mirrorable(in: query.state, voters: voters, rights: query.caller.rights)
+        .map(\.config.id).filter(ids.contains)
       list.activities = activities.filter {
         ids.contains($0.change.volumeID) || $0.change.action == .survey || query.caller.rights.isManagement
       }

@@ -32,6 +32,8 @@ struct BackupSchedule {
   private var hasSurveyed: Bool = false
   /// `lastEdit` when volumes were last found unchanged.
   private var seenEdit: UInt64 = 0
+  /// By the ID of a `MirrorSet`, since when this leader has seen that its second node could not take over.
+  private var hinderedSince: [String: Instant] = [:]
 
   static let upload = VolumeChange(.backup, of: VolumeHistory.stateID)
   static let survey = VolumeChange(.survey, of: VolumeHistory.stateID)
@@ -45,8 +47,11 @@ struct BackupSchedule {
   /// The most urgent first. `isBackingUp` defers the upload of the state, so that one serves a whole round of backups.
   mutating func duties(_ catalog: BackupCatalog, isReadOnly: Bool, isBackingUp: Bool, at now: Moment) -> [Duty] {
     var duties = Self.findings(in: catalog.state)
+    let earlier = exchange(&hinderedSince, with: [:])
     for set in MirrorSet.all(in: catalog.state) {
-      guard let change: VolumeChange = set.repair(in: catalog.state, at: now.wall) else { continue }
+      if set.obstacle(in: catalog.state) != nil { hinderedSince[set.id] = earlier[set.id] ?? now.instant }
+      let hindered = now.instant - (hinderedSince[set.id] ?? now.instant)
+      guard let change: VolumeChange = set.repair(in: catalog.state, hindered: hindered, at: now.wall) else { continue }
       duties.append(Duty(change: change, node: set.primary, pause: .minutes(1), mayWait: true))
     }
     for change in UnwrittenVolumes.moves(in: catalog.state) {

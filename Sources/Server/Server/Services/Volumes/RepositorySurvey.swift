@@ -40,7 +40,8 @@ struct RepositorySurvey: Sendable {
     let known = own.knownIDs
     let unknown = states.filter { !known.contains($0.id.short) }
     // While this server leads the writer, nobody else has a reason to save a state.
-    let since = max(origin.since, states.first { $0.claim == claim }?.time ?? now)
+    // A former leader's last upload may begin a little after it has lost the leadership.
+    let since = max(origin.since + .seconds(45), states.first { $0.claim == claim }?.time ?? now)
     let foreign = isWriter ? unknown.filter { $0.time > since && !$0.tags.contains(origin.leaderTag) } : []
     foreignWrite = foreign.last?.time
 

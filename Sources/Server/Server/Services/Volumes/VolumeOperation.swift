@@ -159,6 +159,10 @@ struct VolumeOperation {
     case .convert(let pass):
       return work(
         [.convert], pass == .live ? "Giving it a capacity while its tasks run" : "Copying the rest", pass: pass)
+    case .confirmMirror:
+      try plan.confirmOutdatedMirror(core)
+      remarks = ["It \(plan.outdatedText)."]
+      return .tool(.success(.done))
     case .handOver:
       try plan.handOver(&core, &effects)
       return .entry(nil)
@@ -545,7 +549,7 @@ struct VolumeOperation {
       activity.isFailurePublic = false
       throw RequestError.refused("the state is saved, but not all images: " + imageFailure)
     case .restore, .confirm, .copy, .withhold, .stop, .images, .pull, .checkWriter, .probeFromLeader, .probeFromTarget,
-      .awaitTurn, .noteLosses, .convert, .handOver, .awaitMirror, .create:
+      .awaitTurn, .noteLosses, .convert, .handOver, .awaitMirror, .create, .confirmMirror:
       break
     }
   }
@@ -569,10 +573,7 @@ struct VolumeOperation {
   }
 
   private mutating func add(_ made: VolumeSnapshot, to index: Int, at time: WallTime) throws {
-    // The IDs become arguments of restic on the leader.
-    func isHash(_ text: String) -> Bool {
-      (8...64).contains(text.utf8.count) && text.utf8.allSatisfy("0123456789abcdef".utf8.contains)
-    }
+    let isHash = VolumeSnapshot.isHash
     guard isHash(made.id) else {
       throw RequestError.refused("restic has named no snapshot; install version 0.14 or later")
     }

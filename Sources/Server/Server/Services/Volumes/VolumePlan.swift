@@ -35,6 +35,8 @@ struct VolumePlan {
     case chooseMirror
     /// Copies a plain folder into a volume with a capacity on the same node.
     case convert(VolumeOrder.Pass)
+    /// Fails unless the primary is down, and its mirror has a complete copy, however old.
+    case confirmMirror
     /// Has the mirror take over.
     case handOver
     /// Waits until the nodes have done what the last write has decided about the mirror.
@@ -222,6 +224,13 @@ struct VolumePlan {
       snapshot.time = WallTime(unixNanoseconds: 0) + .seconds(Int64(UInt32(clamping: lost.statusUpdatedAt)) - 60)
       return steps = [.record, .create, .withhold, .stop, .noteLosses, .adopt, .commit]
     }
+    if target.wantedMirror?.nodeID == change.nodeID, isSourceLost(state) {
+      try requireConsent(toOutdatedMirror: change, state)
+      _ = try setTarget(change.nodeID, state)
+      // What the lost host has written since is reported when it returns.
+      snapshot.time = target.mirror?.since ?? snapshot.time
+      return steps = [.confirmMirror, .record, .withhold, .stop, .noteLosses, .confirmMirror, .commit]
+    }
     _ = try Self.workingNode(history.volume.config.nodeID, state)
     _ = try setTarget(change.nodeID, state)
     if target.wantedMirror?.nodeID == target.config.nodeID { return steps = [.withhold, .stop, .handOver] }
@@ -321,7 +330,9 @@ struct VolumePlan {
         self[index].history.forgetAbandonedCopy(on: "\(source)")
         var copy = AbandonedCopy()
         (copy.nodeID, copy.since) = ("\(source)", now)
-        if isRestore || steps.contains(.create) { copy.restoredTo = self[index].snapshot.time }
+        if isRestore || steps.contains(.create) || steps.contains(.confirmMirror) {
+          copy.restoredTo = self[index].snapshot.time
+        }
         let copies = self[index].history.abandonedCopies
         // A node that has just returned is ready before it has stopped the tasks that were given up.
         let mayRun =
@@ -428,5 +439,12 @@ extension Allocation {
     let involved = job.groups.filter { $0.name == groupName || order.allDependants(of: $0.name).contains(groupName) }
     let written = involved.flatMap { $0.writtenVolumes }
     return written.isEmpty || written.contains(String(name.prefix { $0 != "[" }))
+  }
+}
+
+extension VolumeSnapshot {
+  /// Whether the text can be an ID of restic. Those that nodes report become its arguments on the leader.
+  static func isHash(_ text: String) -> Bool {
+    (8...64).contains(text.utf8.count) && text.utf8.allSatisfy("0123456789abcdef".utf8.contains)
   }
 }

@@ -38,6 +38,8 @@ struct VolumeService: Service {
     var author: String = ""
     /// Those who have asked for the same new volume meanwhile, and share the outcome.
     var repeaters: [CallerID] = []
+    /// The mirror's node has said that it has room for the new capacity.
+    var fitsMirror: Bool = false
   }
 
   private var operations: [UInt64: Operation] = [:]
@@ -283,6 +285,7 @@ struct VolumeService: Service {
       return fail(number, "volume cannot be removed from unknown node without force=true", &core, &effects)
     }
     operations[number]?.stage = .calling
+    if !operation.fitsMirror, askMirror(number, operation, &core, &effects) { return }
     NodeCall.hostVolume(operation.method).send(operation.volume.config, to: node, &core, &effects) {
       server, answer, effects in
       if operation.method == .hostVolumeDelete, case .success(let gone) = answer {
@@ -290,6 +293,36 @@ struct VolumeService: Service {
       }
       server.volumes.answered(number, answer, &server.core, &effects)
     }
+  }
+
+  /// A volume never shrinks, so a mirror without room for its growth would stay outdated. Returns false if there is no
+  /// mirror to ask. One that is down is replaced in any case.
+  private func askMirror(_ number: UInt64, _ operation: Operation, _ core: inout ServerCore, _ effects: inout Effects)
+    -> Bool
+  {
+    let state = core.replica.state
+    guard operation.method == .hostVolumeCreate, let old = state.hostVolume(operation.volume.key),
+      operation.volume.config.bytesMax > old.config.bytes,
+      let second = (try? NodeID(old.wantedMirror?.nodeID ?? "")).flatMap(state.node), second.status == Node.ready
+    else { return false }
+    let sizes = [min(operation.volume.config.bytesMax, 1 << 50), old.config.bytes].map(HostVolumeConfig.imageBytes)
+    var order = VolumeOrder()
+    order.verb = .inspect
+    order.volume = old.config
+    NodeCall.volumeWork.send(order, to: second.id, &core, &effects) { [name = second.name] server, answer, effects in
+      let problem: String
+      switch answer.map({ max(0, $0.inspection?.freeBytes ?? 0) }) {
+      case .success(let free) where free >= sizes[0] - sizes[1]:
+        server.volumes.operations[number]?.fitsMirror = true
+        server.volumes.operations[number]?.stage = .waiting(batch: nil)
+        return
+      case .success(let free): problem = "has room for \(free >> 20) MiB, and needs \((sizes[0] - sizes[1]) >> 20)"
+      case .failure(let failure): problem = "does not say how much room it has (\(failure.text.prefix(300)))"
+      }
+      let text = "nothing was changed, because \(name), which has its mirror, \(problem)"
+      server.volumes.fail(number, RPCErrorText.coded(400, text), &server.core, &effects)
+    }
+    return true
   }
 
   private mutating func answered(
