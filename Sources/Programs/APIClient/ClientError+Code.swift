@@ -12,6 +12,10 @@ extension ClientError {
     case httpsRequired
     case aclDisabled
     case noLeader
+    /// A new leader is not ready yet, and has not carried the request out.
+    case leaderNotReady
+    /// The leader has changed while it worked on the request, which may have taken effect.
+    case leadershipLost
     case noPathToRegion
     /// A client agent got a request that only servers handle.
     case notAServer
@@ -39,6 +43,10 @@ extension ClientError {
         self = .tokenSuspended
       } else if message.contains("No cluster leader") {
         self = .noLeader
+      } else if status == 500, message.contains("Not ready to serve consistent reads") {
+        self = .leaderNotReady
+      } else if status == 500, message.contains("leadership lost") || message.contains("not the leader") {
+        self = .leadershipLost
       } else if message.contains("No path to region") {
         self = .noPathToRegion
       } else if status == 500, message.contains("Invalid UUID") {

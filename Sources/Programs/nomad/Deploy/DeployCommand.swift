@@ -233,6 +233,7 @@ struct DeployCommand {
     let code = ReleaseMonitor.follow(job: running.name, evaluation: reply.evalID, client, call)
     guard code != 0 else {
       let outcome = try EndedServices(plan).mend(in: running.name, client, call)
+      if outcome == 0, volumes?.homes.isEmpty == false { offerMirror() }
       return outcome == 0 ? try printAddresses(routes) : outcome
     }
     // A checkout without `.env` must not get the one that has just failed. Without a connection the release may still
@@ -244,6 +245,16 @@ struct DeployCommand {
       if try !record.write(client) { warnOfOtherDeploy() }
     }
     return code
+  }
+
+  private func offerMirror() {
+    // The release has succeeded, whatever this request does.
+    guard let list = try? VolumeChanges(client: client.withShortTimeouts, call: call).list(),
+      list.json.texts("Mirrorable").contains(where: { list.jobs(of: $0).contains(running.name) })
+    else { return }
+    let words = (running.namespace == "default" ? [] : ["-namespace", running.namespace]) + [running.name]
+    let command = "nomad volume mirror " + words.map(\.shellQuoted).joined(separator: " ")
+    call.console.print("Its data is on one host. For failover to a second one, run '\(command)'.".withoutControls())
   }
 
   /// Carries out the plan's steps.

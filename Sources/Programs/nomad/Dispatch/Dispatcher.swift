@@ -28,7 +28,9 @@ struct Dispatcher {
       Completion(dispatcher: self).candidates(for: typed).forEach { console.print($0) }
       return 0
     }
-    let advisor = FailureAdvisor(transport)
+    let advisor = FailureAdvisor { [transport, system] request, sink throws(TransportError) in
+      try system.retries.exchange(request, sink, over: transport, system)
+    }
     advisor.usesInvitation =
       arguments.starts(with: ["acl", "accept"])
       || environment(Invitation.variable)?.isEmpty == false && !namesAddress(arguments, environment)

@@ -75,6 +75,7 @@ enum FlagName: String, CustomStringConvertible {
   case evals
   case f
   case filter
+  case floatingIP = "floating-ip"
   case force
   case forceColor = "force-color"
   case forceReschedule = "force-reschedule"
@@ -87,6 +88,7 @@ enum FlagName: String, CustomStringConvertible {
   case group
   case hcl
   case hcl2Strict = "hcl2-strict"
+  case hook
   case host
   case httpPort = "http-port"
   case httpsPort = "https-port"
@@ -184,6 +186,7 @@ enum FlagName: String, CustomStringConvertible {
   case purge
   case quiet
   case quota
+  case record
   case recursive
   case region
   case rejectJobRegistration = "reject-job-registration"

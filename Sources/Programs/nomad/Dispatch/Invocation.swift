@@ -51,8 +51,9 @@ struct Invocation {
       return nil
     }
     let session: SSHSession?
+    let hosts = namesURL ? "" : sshAddress ?? invitation?.ssh ?? ""
     do throws(ClientError) {
-      session = try logIn(to: namesURL ? "" : sshAddress ?? invitation?.ssh ?? "", isBare: invitation != nil)
+      session = try logIn(to: hosts, isBare: invitation != nil)
       if let session, invitation == nil { invitation = try access(of: session) }
     } catch {
       console.error(error.text)
@@ -73,6 +74,7 @@ struct Invocation {
       client.tls = tls
       client.tunnel = session
       if let invitation { client.address = try locateServer(of: invitation, like: client) }
+      retry(client, through: hosts, at: invitation.map { [$0.address] + $0.fallbacks } ?? [])
       client.region = setting(.region, "NOMAD_REGION")
       client.namespace = setting(.namespace, "NOMAD_NAMESPACE")
       client.token = setting(.token, "NOMAD_TOKEN")
@@ -81,6 +83,18 @@ struct Invocation {
     } catch {
       console.error("Error initializing client: invalid address '\(url)': \(error.text)")
       return nil
+    }
+  }
+
+  /// Names the client's other ways to its cluster: further hosts for SSH, or else the servers of its invitation.
+  private func retry(_ client: APIClient, through hosts: String, at urls: [String]) {
+    let own = Retries.Way(address: client.address, tunnel: client.tunnel)
+    let logins = hosts.split(separator: ",").count
+    let addresses = urls.compactMap { try? Address($0) }
+    system.retries.watch(own, others: max(0, (logins > 1 ? logins : addresses.count) - 1)) { [ssh = system.ssh] way in
+      if logins > 1 { return ssh.nextSession(among: hosts).map { Retries.Way(address: way.address, tunnel: $0) } }
+      let position = addresses.firstIndex(of: way.address) ?? -1
+      return Retries.Way(address: addresses[(position + 1) % addresses.count], tunnel: way.tunnel)
     }
   }
 

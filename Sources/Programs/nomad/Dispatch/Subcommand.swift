@@ -63,6 +63,7 @@ struct Subcommand {
   /// Parses the words after the name of the command.
   func flags(_ words: [String]) throws(FlagError) -> CommandFlags {
     var words = spellings?.parts(of: words, commandLine.options).words ?? words
+    if self.words == ["ingress", "init"] { words = IngressCommands.namingFloatingAddress(in: words) }
     let position = indexOfFirstArgument(of: words)
     // `--` keeps the parser from taking the other program's flags for this command's.
     if forwardsArguments, position < words.count, words[position] != "--" { words.insert("--", at: position) }

@@ -1,5 +1,6 @@
 import Base
 import Flags
+import Glibc
 import HTTP
 import Ingress
 
@@ -53,6 +54,9 @@ enum IngressCommands {
       Subcommand(
         words: ["ingress", "issuer"], synopsis: "Order and store certificates", usage: "[options] <directory>",
         help: "A task of the job certificates.", isHidden: true, run: issue),
+      Subcommand(
+        words: ["ingress", "failover"], synopsis: "Run the failover hook", usage: "[options] <directory>",
+        help: "A task of the job ingress.", isHidden: true, run: runHook),
     ]
   }
 
@@ -123,6 +127,33 @@ enum IngressCommands {
     var task = RoutesTask(client, call)
     do throws(SystemError) { try task.serve(at: call.arguments[0]) } catch {
       return call.fail("Error serving the routes: \(error.text)")
+    }
+  }
+
+  private static func runHook(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <directory>") }
+    guard let client = call.client().map(IngressClient.init) else { return 1 }
+    exitQuietlyOnInterrupt()
+    // The task's own token stays with it.
+    let inherited = call.system.environment().filter { $0.key != "NOMAD_TOKEN" }
+    var task = FailoverTask(client, directory: call.arguments[0], call) { words, variables in
+      let child = try ChildProgram(words, environment: inherited.merging(variables) { $1 })
+      let code = child.wait(milliseconds: 30_000)
+      if code == nil { child.send(SIGKILL) }
+      guard code ?? child.wait(milliseconds: 1000) != 0 else { return }
+      let end = code.map { "has ended with \($0)" } ?? "has not ended within 30 s"
+      throw ClientError(text: "\(words[0]) \(end); 'nomad logs -namespace ingress ingress' has its output")
+    }
+    task.run()
+  }
+
+  /// An agent's address has a scheme, so for `init` a bare IP address is the floating one.
+  static func namingFloatingAddress(in words: [String]) -> [String] {
+    words.indices.map { position in
+      let parts = words[position].split(separator: "=", maxSplits: 1).map(String.init)
+      let value = parts.count == 2 ? parts[1] : words.dropFirst(position + 1).first ?? ""
+      guard ["-address", "--address"].contains(parts.first), IPAddress(value) != nil else { return words[position] }
+      return (["-" + FlagName.floatingIP.rawValue] + parts.dropFirst()).joined(separator: "=")
     }
   }
 

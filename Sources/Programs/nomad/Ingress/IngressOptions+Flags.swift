@@ -22,6 +22,12 @@ extension IngressOptions {
       .trustedProxy, .strings, "<network>,...",
       "Addresses of a proxy or load balancer in front, whose X-Forwarded and PROXY headers are believed. Repeatable."),
     Option(.uploadTimeout, .duration, "<duration>", default: "6h", "Time limit for sending a request; 0 for none."),
+    Option(.floatingIP, .string, "<ip>", "Keep this address on one host whose proxy answers. Also: -address <ip>."),
+    Option(
+      .hook, .string, "<hook>",
+      "On each failover, call hetzner or digitalocean to move the address, cloudflare or rfc2136 to set DNS records, "
+        + "or the program at this path."),
+    Option(.record, .strings, "<name>", "A name whose DNS records the hook sets to the healthy hosts. Repeatable."),
   ]
 
   static let imageDeclarations: [Option] = [
@@ -77,6 +83,9 @@ extension IngressOptions {
       domains: try flags.strings(.domain).map(AllowedDomain.init), acmeServer: flags.string(.acmeServer),
       usesDNSChallenge: flags.isGiven(.dns), httpPort: flags.integer(.httpPort), httpsPort: flags.integer(.httpsPort))
     settings.trustedProxies = flags.strings(.trustedProxy).flatMap(Self.networks)
+    settings.floatingAddress = IPAddress(flags.string(.floatingIP))?.description ?? ""
+    settings.hook = flags.string(.hook)
+    settings.records = flags.strings(.record).map { $0.lowercased() }
     try Self.checkCombination(settings, flags)
     self.init(settings)
     email = flags.string(.email)
@@ -91,7 +100,7 @@ extension IngressOptions {
     authorities = flags.isGiven(.acmeCA) ? try Self.certificates(at: flags.string(.acmeCA), system) : nil
     let optional: [FlagName] = [
       .acmeServer, .acmeCA, .dns, .dnsResolver, .dnsSkipCheck, .httpPort, .httpsPort, .traefikImage, .legoImage,
-      .trustedProxy, .uploadTimeout,
+      .trustedProxy, .uploadTimeout, .floatingIP, .hook, .record,
     ]
     givenNames = optional.filter(flags.isGiven).map { "-\($0)" }.sorted()
   }
@@ -115,6 +124,15 @@ extension IngressOptions {
         && networks(list).allSatisfy { $0.isAlphanumeric(or: ".:/") && (IPNetwork($0) != nil || IPAddress($0) != nil) }
     }
     try check(.uploadTimeout, like: "30m") { GoDuration.parse($0).map { $0 == .zero || $0 >= .seconds(1) } == true }
+    try check(.floatingIP, like: "203.0.113.10") {
+      $0.isAlphanumeric(or: ".:") && IPAddress($0).map { !$0.isLoopback && $0 != .any4 && $0 != .any6 } == true
+    }
+    try check(
+      .hook, like: FailoverHook.Name.allCases.map(\.rawValue).joined(separator: ", ") + " or /usr/local/bin/hook"
+    ) {
+      FailoverHook.Name(rawValue: $0) != nil || ($0.hasPrefix("/") && $0.isAlphanumeric(or: "/.-_"))
+    }
+    try check(.record, like: "shop.example.com") { AllowedDomain.isHostName(String($0.trimmingPrefix("*."))) }
     try checkImages(flags)
     let server: String = (try? Address(flags.string(.acmeServer)))?.host.lowercased() ?? ""
     guard flags.isGiven(.email), server.hasSuffix(".letsencrypt.org"), !suitsLetsEncrypt(flags.string(.email)) else {
@@ -163,6 +181,17 @@ extension IngressOptions {
     let dnsOption = [FlagName.dnsResolver, .dnsSkipCheck].first(where: flags.isGiven).map { "-\($0)" }
     if !settings.usesDNSChallenge, let subject = dnsOption ?? settings.domains.first(where: \.isWildcard)?.pattern {
       throw IngressProblem("\(subject) needs DNS challenges.", remedy: "Add -dns with the name of your DNS provider.")
+    }
+    let hook = FailoverHook.Name(rawValue: settings.hook)
+    if hook?.movesAddress == true, settings.floatingAddress.isEmpty {
+      throw IngressProblem("-hook \(settings.hook) moves a floating address.", remedy: "Add -floating-ip IP.")
+    }
+    if hook?.movesAddress == false, settings.records.isEmpty {
+      throw IngressProblem("-hook \(settings.hook) sets DNS records.", remedy: "Name them with -record NAME.")
+    }
+    if !settings.records.isEmpty, settings.hook.isEmpty || hook?.movesAddress == true {
+      throw IngressProblem(
+        "-record needs a hook that sets DNS records.", remedy: "Add -hook cloudflare or rfc2136, or write -record=.")
     }
     if settings.httpPort == settings.httpsPort {
       throw IngressProblem("-http-port and -https-port are equal.", remedy: "Choose two different ports.")

@@ -3,11 +3,12 @@ import IngressRecords
 
 extension IngressStatus {
   var text: String {
-    let summary = keyValues([
+    let rows = [
       ("Domains", settings.domains.flatMap(\.grants).joined(separator: ", ")),
       ("Proxies", proxyNodes.joined(separator: ", ")),
       ("Issuer", issuerNodes.joined(separator: ", ")),
-    ])
+    ]
+    let summary = keyValues(rows + (failover?.rows.map { ($0, $1.withoutControls()) } ?? []))
     let problems = jobProblems.map(\.description) + report.names.filter { !$0.cause.isEmpty }.map(explanation)
     let notes = Self.sharingNotes(on: report.names) { _ in true }
     return ([summary] + names + (problems + notes).map { $0.withoutControls() }).joined(separator: "\n\n")

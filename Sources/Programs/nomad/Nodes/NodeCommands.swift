@@ -17,7 +17,7 @@ enum NodeCommands {
           Option(.localNode, help: "Use the local node."),
         ], run: eligibility),
       config, config.deprecatedAlias("client-config"), NodeMetaCommands.read, NodeMetaCommands.apply,
-      NodeRebootCommand.make(),
+      NodeRebootCommand.make(), NodeRemoveCommand.make(),
     ] + NodeIdentityCommands.all
   }
 

@@ -60,11 +60,13 @@ final class SSHLogin {
   /// If set, the error of any attempt to log in.
   var refusal: String?
   private(set) var session: SSHSession?
+  private var isBare: Bool = false
 
   func session(to url: String, isBare: Bool, isSilent: Bool) throws(ClientError) -> SSHSession {
     if let refusal { throw ClientError(text: refusal) }
     let all: [SSHDestination] = try SSHDestination.all(in: url)
     if let session, all.contains(where: { $0.text == session.name }) { return session }
+    self.isBare = isBare
     var failures: [String] = []
     for destination in all {
       do throws(TransportError) {
@@ -79,6 +81,19 @@ final class SSHLogin {
     let text: String = failures.joined(separator: "\n")
     refusal = text
     throw ClientError(text: text)
+  }
+
+  /// Logs in to the first host after the present one that works. The command keeps the access that it has.
+  func nextSession(among url: String) -> SSHSession? {
+    // The first login has reported a mistake in the address, and `ssh` itself says why a login fails.
+    let all: [SSHDestination] = (try? SSHDestination.all(in: url)) ?? []
+    guard let position = all.firstIndex(where: { $0.text == session?.name }) else { return nil }
+    for destination in all[(position + 1)...] + all[..<position] {
+      guard let new = try? SSHSession(to: destination, isBare: isBare, isSilent: false, isLast: false) else { continue }
+      session = new
+      return new
+    }
+    return nil
   }
 
   /// What to tell the user of a failed command if the session has ended under it.

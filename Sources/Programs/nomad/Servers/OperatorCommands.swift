@@ -62,7 +62,7 @@ enum OperatorCommands {
         help:
           "Shows what one server knows about the quorum. Works without a leader.\nNot in HashiCorp's Nomad CLI.",
         options: [Option(.json, help: "Print the report as JSON.")], run: quorum),
-      RestartCheck.make(), RegionsCommand.make(), BackupCommand.make(), AlertCommand.make(),
+      RestartCheck.make(), RestartInTurn.make(), RegionsCommand.make(), BackupCommand.make(), AlertCommand.make(),
       Subcommand(
         words: ["operator", "api"], synopsis: "Send any request to an agent's API", usage: "[options] <path>",
         help: "Sends one request and prints the response body. Standard input, unless it is a terminal,\n"

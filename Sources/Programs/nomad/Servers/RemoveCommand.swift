@@ -23,8 +23,11 @@ enum RemoveCommand {
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <server>") }
     guard let client = call.client() else { return 1 }
-    let name = call.arguments[0]
-    return call.attempt("Error removing server \(name)") {
+    return remove(named: call.arguments[0], client, call)
+  }
+
+  static func remove(named name: String, _ client: APIClient, _ call: Invocation) -> Int32 {
+    call.attempt("Error removing server \(name)") {
       let members = try client.get("/v1/agent/members", as: MembersView.self).members
       let peers = try client.get("/v1/operator/raft/configuration", [("stale", "")], as: RaftConfigurationView.self)
         .servers

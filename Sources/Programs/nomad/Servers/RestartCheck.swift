@@ -63,7 +63,7 @@ enum RestartCheck {
     return decision.status
   }
 
-  private static func check(_ client: APIClient) -> Decision {
+  static func check(_ client: APIClient) -> Decision {
     do throws(ClientError) {
       // An unhealthy cluster answers 429, with the same body.
       let response = try client.sendUnchecked("GET", "/v1/operator/autopilot/health")

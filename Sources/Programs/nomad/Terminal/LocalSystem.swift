@@ -22,6 +22,7 @@ struct LocalSystem {
   /// Like `start`, for a program that must outlive neither its deadline nor the CLI.
   var startWatched: ([String]) throws(SystemError) -> any StoppableProgram
   let ssh = SSHLogin()
+  let retries: Retries = .init()
   /// The folder into which somebody else's archive was unpacked. What its files ask for has to be inside it.
   var archive: String?
   /// The absolute path of the file that is read in the place of the current directory's `.env`.

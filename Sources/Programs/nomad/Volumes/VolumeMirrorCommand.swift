@@ -62,7 +62,7 @@ enum VolumeMirrorCommand {
 
 extension VolumeView {
   /// Its `VolumeMirror`; nil unless it is meant to have a second copy.
-  fileprivate var wantedMirror: JSONValue? {
+  var wantedMirror: JSONValue? {
     json["Mirror"].flatMap { VolumeMirror.Phase(rawValue: $0.text("Phase")) }.flatMap {
       $0 == .off || $0 == .ending ? nil : json["Mirror"]
     }

@@ -42,12 +42,23 @@ struct VolumeRestore {
     return try VolumeRestore(changes: changes, plan: plan, client: changes.client(in: namespace)).perform(change)
   }
 
-  private func perform(_ change: RequestBody<VolumeChangeField>) throws -> Int32 {
+  /// Restores the plan's volumes to that node, after the caller has asked about it.
+  static func run(_ plan: RestorePlan, to node: String, _ changes: VolumeChanges) throws -> Int32 {
+    let change: RequestBody<VolumeChangeField> = [
+      .action: "restore", .nodeID: .string(node), .snapshot: .string(plan.snapshot.id),
+      .isForced: .bool(changes.call.flags.bool(.force)),
+      .companions: .array(plan.volumes.dropFirst().map { .string($0.volume.id) }),
+    ]
+    let client = changes.client(in: plan.volumes[0].volume.namespace)
+    return try VolumeRestore(changes: changes, plan: plan, client: client).perform(change, asks: false)
+  }
+
+  private func perform(_ change: RequestBody<VolumeChangeField>, asks: Bool = true) throws -> Int32 {
     let first = plan.volumes[0]
     // A token may be allowed to restore, and not to read nodes and jobs. The servers' checks hold all the same.
     let host = try? client.get("/v1/node/" + first.volume.nodeID.percentEncoded(), as: NodeView.self)
     let isSilent = host.map { $0.status != "ready" } ?? false
-    if first.kind == "dynamic" {
+    if asks, first.kind == "dynamic" {
       let warnings = plan.warnings(
         silentHost: isSilent ? host?.name : nil, versions: plan.jobs.compactMap { try? versions(of: $0) },
         at: call.system.now())
