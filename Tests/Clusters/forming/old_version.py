@@ -66,6 +66,11 @@ def expect_program(machine, version):
     expect(machine.run("readlink /proc/$(cat /run/agent)/exe").strip(), f"{sandbox.HOME}/{version}/nomadd")
 
 
+def go_back(machine):
+    machine.run(f"ln -sf {sandbox.HOME}/old/nomadd {sandbox.HOME}/old/nomad /run/bin; systemctl restart nomadd")
+    expect_program(machine, "old")
+
+
 @marks.root
 @marks.manual
 def test_upgrade_from_an_old_version(options):
@@ -104,6 +109,9 @@ def test_upgrade_from_an_old_version(options):
         cluster.check()
         add_name(machine.name)
 
+    def paths():
+        return {each["Path"] for each in first.api("/v1/vars")}
+
     def store(number):
         return machines[number % len(machines)].attempt(f"{nomad} var put -force load/{number} a=b")[0] == 0
 
@@ -115,12 +123,19 @@ def test_upgrade_from_an_old_version(options):
         upgrade(client)
     print(f"{sum(writes)} of {len(writes)} writes were acknowledged, and {sum(answers)} of {len(answers)} names found.")
     expect((any(writes), set(answers)), (True, {True}))
-    stored = {each["Path"] for each in first.api("/v1/vars")}
+    stored = paths()
     expect({f"load/{number}" for number, is_done in enumerate(writes) if is_done} - stored, set())
 
     for machine in machines:
         expect_value(first, machine)
         expect_in(machine.run(f"{nomad} acl token list", status=1), "Permission denied")
+    for machine in reversed(machines):
+        go_back(machine)
+        cluster.check()
+        add_name(f"{machine.name}-again")
+    expect(stored - paths(), set())
+    client.run("apt install nomadd")
+    cluster.check()
     # The new client must also be in control of the task that the old one has started.
     first.run("nomad job stop -detach -yes steady")
     wait("the end of the task", lambda: not host.sleepers(cluster.seconds))
@@ -184,5 +199,13 @@ def test_an_application_keeps_every_kind_of_place(options):
     app.run("nomad rollback -yes all")
     # The old release has no volume for these folders, whose files return with the next one.
     check("9111", [each for each in places if not each.startswith(("/app/node_modules", "/tmp", "/var/cache"))])
+    app.run("nomad deploy </dev/null")
+    check("8222", places)
+    # The old version cannot start this release, but it must not harm its data.
+    go_back(machine)
+    machine.await_cluster([machine], [machine])
+    expect(machine.attempt("nomad restart -yes all")[0] != 0, True)
+    machine.run("apt install nomadd")
+    machine.await_cluster([machine], [machine])
     app.run("nomad deploy </dev/null")
     check("8222", places)

@@ -41,7 +41,7 @@ def install_package(root, name):
     libraries = re.findall(r"=> (/\S+)", sandbox.shell(f"ldd {sandbox.HOME}/new/nomadd {sandbox.HOME}/new/nomad"))
     sandbox.shell(f"""cd {root}
         cp -n {" ".join(set(libraries))} usr/lib/$(uname -m)-linux-gnu
-        cp -r {deploy}/nomadd.service {deploy}/nomadd.service.d usr/lib/systemd/system
+        cp -r {deploy}/nomadd.service {deploy}/nomadd.service.d {deploy}/nomad.slice usr/lib/systemd/system
         install -Dm644 {deploy}/nomadd.sysusers usr/lib/sysusers.d/nomadd.conf
         install -Dm644 {deploy}/nomadd.tmpfiles usr/lib/tmpfiles.d/nomadd.conf
         install -D -t usr/lib/nomadd {deploy}/package/package-hook

@@ -15,10 +15,10 @@ SPIN = "for each in 1 2; do while :; do :; done & done; wait"
 LEAK = "tail /dev/zero"
 
 
-def run(guest, name, script, driver="docker", config=None, **resources):
+def run(guest, name, script, driver="docker", config=None, signal="SIGKILL", **resources):
     config = {"command": "/bin/sh", "args": ["-c", script], **(config or {})}
     config |= {"image": "busybox:1"} if driver == "docker" else {}
-    task = {"Name": name, "Driver": driver, "Config": config, "KillSignal": "SIGKILL", "Resources": resources}
+    task = {"Name": name, "Driver": driver, "Config": config, "KillSignal": signal, "Resources": resources}
     group = {"Name": name, "Tasks": [task], "RestartPolicy": {"Delay": 600 * 10 ** 9, "Interval": 3600 * 10 ** 9}}
     guest.run("nomad job run -detach -json -", answer=json.dumps({"Job": {"ID": name, "TaskGroups": [group]}}))
     eventually(lambda: expect_in(events(guest, name), "Task started"), 300, 2)
@@ -49,6 +49,8 @@ def tasks_share_the_processors_by_their_reservations(guest):
     large, small = processor_seconds(guest, "docker-*", "*.small")
     print(f"a container with 2000 gets {large / small:.1f} times the processor time of an exec task with 100")
     expect(large > 10 * small, True)
+    eventually(lambda: expect(guest.run("cd /sys/fs/cgroup/nomad.slice; cat docker-*/cpu.weight *.small/cpu.weight"),
+                              "200\n10\n"))
     expect("agent's memory" in guest.run("nomad status"), False)
 
 
@@ -59,6 +61,19 @@ def systemd_takes_no_limit_away(guest):
     expect(int(guest.run("cat /sys/fs/cgroup/nomad.slice/*.small/cpu.weight")) < 100, True)
     eventually(lambda: expect(guest.run("cat /sys/fs/cgroup/nomad.slice/memory.max") == "max\n", False), 60, 1)
     stop(guest, "small")
+
+
+@STEPS.add
+def a_reboot_stops_a_container_by_its_own_signal(guest):
+    script = "sleep 999 & trap 'kill -0 $! && echo the worker lives >>/local/notes; exit' USR1; wait"
+    run(guest, "worker", script, signal="SIGUSR1")
+    guest.run("systemctl reboot --no-block")
+    guest.holder.wait(200)
+    guest.power_on()
+    expect(guest.run("cat /var/lib/nomadd/alloc/*/worker/local/notes"), "the worker lives\n")
+    guest.run("systemctl start docker nomadd")
+    eventually(lambda: guest.run("docker ps | grep worker-"), 300, 2)
+    stop(guest, "worker")
 
 
 @STEPS.add

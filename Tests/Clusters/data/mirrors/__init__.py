@@ -4,12 +4,13 @@ SEED repeats the accidents of a run, and ACCIDENTS sets their number.
 """
 import os
 import random
+import re
 import time
 
 from harness import Steps, eventually, expect, expect_in, in_turn, marks, wait
 from harness.steps import passed
 
-from .site import JOB, Site
+from .site import JOB, Site, await_write, sql
 
 LIFE = Steps()
 
@@ -84,6 +85,8 @@ def a_move_and_a_drain_are_switches(site):
     site.check()
     site.nomad(f"node drain -enable -yes -detach {second.name}")
     eventually(lambda: expect(site.pair(), (home, second)))
+    status = site.asked().attempt("nomad status")[1]
+    expect(("are mirrored" in status, "takes no work" in status), (False, True))
     site.nomad(f"node drain -disable -yes {second.name}")
     site.check()
 
@@ -108,6 +111,10 @@ def it_grows_and_is_restored_and_gets_a_later_volume(site):
         site.nomad(f"volume move data {second.name}")
         return second.run(f"cd {site.volume(name)['HostPath']}; {command}")
 
+    second = site.pair()[1]
+    second.run("fallocate -l $(($(df -m --output=avail /var/lib | tail -1) - 100))M /var/lib/junk")
+    expect_in(site.nomad("volume grow files 2GiB", 1), second.name)
+    second.run("rm /var/lib/junk")
     site.nomad("volume grow files 768MiB")
     on_the_other_host("fallocate -l 700M large; rm large; echo saved >note", "files")
     site.asked().run("RESTIC_PASSWORD=secret nomad volume backup enable -interval 24h /mnt/repository")
@@ -142,6 +149,29 @@ def another_host_gets_the_copy_and_the_mirror_ends(site):
 def test_life_of_a_mirror(package):
     with Site() as site:
         in_turn(LIFE, site)
+
+
+@marks.root
+@marks.measures
+@marks.lasts(6)
+def test_a_lost_host_is_one_command(package):
+    with Site() as site:
+        site.nomad("volume mirror shop")
+        site.check()
+        home, second = site.pair()
+        kept = set(site.acknowledged)
+        site.outage(second.power_off)
+        home.power_off()
+        site.boot(second)
+        wait("the primary to be down", lambda: site.status_of(home) == "down", 400, 2)
+        status = site.asked().attempt("nomad status")[1]
+        expect(("-force" in status, "volume restore" in status), (True, False))
+        expect_in(site.nomad(f"node remove -yes {home.name}"), f"the mirror on {second.name} goes on", "writes since")
+        await_write(site.acknowledged)
+        expect(kept - set(map(int, sql(second, "select id from orders").split())), set())
+        for host in site.running():
+            mention = re.compile(f".*(?:{home.name}|{home.address}).*")
+            eventually(lambda: expect(mention.findall(host.attempt("nomad status")[1]), []), 120, 2)
 
 
 def cut(site, hosts, victim, seconds, directions):

@@ -72,8 +72,8 @@ def outage(acknowledged, accident):
 
 
 class Site:
-    def __init__(self):
-        self.hosts = [Guest(f"host{number}") for number in (1, 2, 3)]
+    def __init__(self, kind=Guest):
+        self.hosts, self.failures = [kind(f"host{number}") for number in (1, 2, 3)], 0
         # The time of each acknowledged write, by its number.
         self.acknowledged, self.numbers, self.is_over = {}, itertools.count(), threading.Event()
 
@@ -82,18 +82,24 @@ class Site:
             host.power_on()
         for host in self.hosts:
             host.await_boot()
+        self.form()
+        self.hosts[0].await_cluster(self.hosts, self.hosts)
+        for name in ("data", "files"):
+            self.create_volume(name, self.hosts[0])
+        self.start_application()
+        await_write(self.acknowledged)
+        return self
+
+    def form(self):
         first, *others = self.hosts
         token = printed_tokens(first.run("nomadd init --bootstrap-expect 3 --client --private-network off"))["s"]
         for host in others:
             host.join(token, "--client")
-        first.await_cluster(self.hosts, self.hosts)
-        for name in ("data", "files"):
-            self.create_volume(name, first)
+
+    def start_application(self):
         self.run_job(JOB)
         for host in self.hosts:
             threading.Thread(target=self.write, args=(host,), daemon=True).start()
-        await_write(self.acknowledged)
-        return self
 
     def __exit__(self, *_):
         self.is_over.set()
@@ -107,11 +113,13 @@ class Site:
     def run_job(self, text):
         self.nomad(f"job run -detach - <<'END'\n{text}END")
 
-    def write(self, host):
+    def write(self, host, port=5432):
         """A write that waits for a frozen host keeps waiting, so that it is recorded if it ever succeeds."""
         while not self.is_over.wait(0.2):
             number, start = next(self.numbers), time.monotonic()
-            if sql(host, f"insert into orders values ({number})") is not None:
+            if sql(host, f"insert into orders values ({number})", port) is None:
+                self.failures += 1
+            else:
                 self.acknowledged[number] = (start, time.monotonic())
 
     def outage(self, accident):

@@ -15,6 +15,8 @@ from network.private.site import Site, group, routed
 from .site import tags
 
 NAME = "shop.example.com"
+# A route for plain HTTP orders no certificate, so no CA has to listen there.
+INIT = "nomad ingress init -email ops@example.com -domain example.com -acme-server https://127.0.0.1:14000/dir"
 SLOW_SECONDS = 1
 WATCHED_SECONDS = 25
 
@@ -26,13 +28,14 @@ class Shop(Site):
         self.hosts = routed("ash", "birch", "cedar")
         self.server = self.hosts[0]
         start_docker(self.hosts, [Image("busybox:1"), *acme.images(traefik)])
+        for each in self.hosts:
+            # `ingress init` would otherwise wait long for the registry's name.
+            each.run("iptables -A OUTPUT -o eth0 -p udp --dport 53 -j REJECT")
         token = host.printed_tokens(self.server.run("nomadd init --client --bootstrap-expect 3"))["s"]
         for each in self.hosts[1:]:
             each.join(token, "--client")
         self.server.await_cluster(self.hosts, self.hosts)
-        # A route for plain HTTP orders no certificate, so no CA has to listen there.
-        self.server.ask("nomad ingress init -email ops@example.com -domain example.com "
-                        "-acme-server https://127.0.0.1:14000/dir")
+        self.server.ask(INIT)
         web = group("web", script="hostname >local/index.html; exec httpd -h local -fp 5432")
         self.run("shop", [web.replace("provider", f"tags = {tags(NAME, 'routers.web.entrypoints=web')}\nprovider")],
                  "system")
@@ -49,11 +52,11 @@ def give_certificate(machine):
         sed 's|{file.parent}|/secrets|' {file} >traefik/default.toml""")
 
 
-def visit(machine):
+def visit(machine, seconds=SLOW_SECONDS):
     """The instance that has answered; None if the request was slow or has failed."""
     request = urllib.request.Request(f"http://{machine.address}", headers={"Host": NAME})
     try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=SLOW_SECONDS) as reply:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=seconds) as reply:
             return reply.read()
     except (OSError, http.client.HTTPException):
         return None
