@@ -46,6 +46,7 @@ nav:
       - docs/guide/database.md
       - docs/guide/volumes.md
       - docs/guide/mirror.md
+      - docs/guide/floating-ip.md
       - docs/guide/backups.md
       - docs/guide/network.md
       - docs/guide/consul.md
@@ -114,6 +115,7 @@ nav:
       - docs/internals/volume-data.md
       - docs/internals/mounts.md
       - docs/internals/mirrors.md
+      - docs/internals/failover.md
       - docs/internals/csi.md
       - docs/internals/images.md
       - docs/internals/page.md
