@@ -75,7 +75,8 @@ extension ServiceInstance {
       let kept = former.keptPaths.map(\.path)
       for mount in former.templateMounts where !mount.isReadOnly && !kept.contains(mount.target) {
         let files = former.templates.filter { ($0.destination + "/").hasPrefix(mount.place + "/") }.map {
-          TaskSpecification.File(path: $0.destination, bytes: Array($0.data.utf8))
+          // A template cannot be empty, so a stored job has a comment in place of an empty file.
+          TaskSpecification.File(path: $0.destination, bytes: $0.data == "{{/* empty */}}" ? [] : Array($0.data.utf8))
         }
         predecessor.unkept[mount.target] = TemplateMount(place: mount.place, files: files)
       }

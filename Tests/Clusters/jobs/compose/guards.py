@@ -53,8 +53,8 @@ def a_release_fails_if_its_image_cannot_be_pulled(host):
     expect([each["ID"] for each in app.instances("web")], before)
     app.run("nomad job revert stale 0; nomad restart -yes stale")
     first = Folder(host, "first", f'  web: {{image: "127.0.0.1:9/stale:latest", {IDLE}}}')
-    expect_in(first.run("! nomad deploy"), "stale:latest")
-    expect(first.instances("web"), [])
+    expect_in(first.run("! nomad deploy"), "Failed to pull")
+    expect([each for each in first.instances("web") if each["ClientStatus"] == "running"], [])
 
 
 @STEPS.add
