@@ -67,8 +67,11 @@ def a_copy_gets_secrets_only_on_purpose(host):
     host.run(f"cd shop; {host.deployer} nomad deploy -name pr-7 -from staging")
     expect([value(host, name, "pr-7") for name in ("API_KEY", "SITE")], ["test-horse", "unset"])
     expect_in(host.run("cd clone; nomad deploy -name pr-7 -from staging"), "nothing has changed")
-    for options in ("", "-from shop"):
-        expect_in(host.run(f"cd shop; nomad deploy -name pr-7 {options}", 1), "API_KEY of shop")
+    expect_in(host.run("cd shop; nomad deploy -name pr-7", 1), "API_KEY of shop")
+    host.run("cd shop; nomad deploy -name pr-7 -from shop")
+    expect(value(host, "API_KEY", "pr-7"), "test-horse")
+    host.run("mkdir bare; cd bare; grep -v env_file ../shop/compose.yaml >compose.yaml; nomad deploy -name bare")
+    expect_in(host.run("cd bare; cp ../shop/compose.yaml .; nomad deploy -name bare -from shop", 1), "API_KEY of shop")
 
 
 @STEPS.add
