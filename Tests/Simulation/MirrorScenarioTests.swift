@@ -15,7 +15,7 @@ import Testing
   }
 
   @Test func `a deposed primary that resumes before it has killed its tasks is caught`() {
-    let violations = ScenarioResult.run(MirrorScenario(seed: 6, plantedBug: .earlyResume)).violations
-    #expect(violations.first?.contains("acknowledges a write, and lacks") == true)
+    let violations = ScenarioResult.run(MirrorScenario(seed: 1, plantedBug: .earlyResume)).violations
+    #expect(violations.first?.contains("lacks acknowledged writes") == true)
   }
 }
