@@ -57,6 +57,7 @@ public struct SiteAddress: Hashable, Sendable {
 
 /// The variable in the ingress's namespace in which the task `failover` reports the last run of the hook.
 public enum FailoverOutcome {
+  /// The variable's path.
   public static let path: String = "failover-status"
   /// The item with the `SiteAddress.goal` of that run.
   public static let goalItem: String = "goal"
