@@ -67,7 +67,7 @@ def systemd_takes_no_limit_away(guest):
 def a_reboot_stops_a_container_by_its_own_signal(guest):
     script = "sleep 999 & trap 'kill -0 $! && echo the worker lives >>/local/notes; exit' USR1; wait"
     run(guest, "worker", script, signal="SIGUSR1")
-    guest.run("systemctl reboot --no-block")
+    guest.run("(sleep 1; systemctl reboot) >/dev/null 2>&1 &")
     guest.holder.wait(200)
     guest.power_on()
     expect(guest.run("cat /var/lib/nomadd/alloc/*/worker/local/notes"), "the worker lives\n")
